@@ -54,13 +54,13 @@ linters:
         # The model depends on the standard library only.
         model:
           files:
-            - "${base-path}/internal/lb/**"
-            - "${base-path}/internal/regex/**"
-          allow: [$gostd, fairlead.dev/fairlead/internal/regex]
+            - "${base-path}/internal/model/lb/**"
+            - "${base-path}/internal/model/regex/**"
+          allow: [$gostd, fairlead.dev/fairlead/internal/model/regex]
         # Decisions are pure functions of API objects.
         pure:
           files:
-            - "${base-path}/internal/ack/**"
+            - "${base-path}/internal/model/proxystate/**"
             - "${base-path}/internal/agent/commalist/**"
             - "${base-path}/internal/agent/feedback/**"
             - "${base-path}/internal/agent/hubname/**"
@@ -68,13 +68,13 @@ linters:
             - "${base-path}/internal/agent/jsonsize/**"
             - "${base-path}/internal/agent/nodetargets/**"
             - "${base-path}/internal/agent/routespec/**"
-            - "${base-path}/internal/budget/**"
-            - "${base-path}/internal/ipam/**"
-            - "${base-path}/internal/placement/**"
-            - "${base-path}/internal/policy/**"
-            - "${base-path}/internal/translate/**"
-            - "${base-path}/internal/capi/endpoint/**"
-            - "${base-path}/internal/lifecycle/**"
+            - "${base-path}/internal/model/budget/**"
+            - "${base-path}/internal/model/ipam/**"
+            - "${base-path}/internal/model/placement/**"
+            - "${base-path}/internal/model/tenancy/**"
+            - "${base-path}/internal/model/translate/**"
+            - "${base-path}/internal/model/capi/endpoint/**"
+            - "${base-path}/internal/model/targetstate/**"
           deny:
             - pkg: k8s.io/client-go
             - pkg: sigs.k8s.io/controller-runtime
@@ -96,7 +96,7 @@ linters:
             - pkg: k8s.io
             - pkg: sigs.k8s.io
             - pkg: fairlead.dev/fairlead/api
-            - pkg: fairlead.dev/fairlead/internal/translate
+            - pkg: fairlead.dev/fairlead/internal/model/translate
         # gVisor is large, and the plugin must not link it.
         netstack:
           files:

@@ -12,7 +12,7 @@ builds:
   main: ./cmd/fairlead
   binary: fairlead
   flags: [-tags=grpcnotrace]
-  ldflags: &ldflags ["-s -X fairlead.dev/fairlead/internal/version.release=v{{ .Version }}"]
+  ldflags: &ldflags ["-s -X fairlead.dev/fairlead/internal/util/version.release=v{{ .Version }}"]
   targets: [linux_amd64, linux_arm64]
 - id: fairlead-aws
   dir: providers/aws

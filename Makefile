@@ -67,13 +67,13 @@ bench-capi: build kube capi ## Measure failed requests during control plane chan
 	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
 check: plugins ## Run linters, and verify that go.mod and generated files are up to date
-	@for m in . api bootstrap hack/conformance hack/kine hack/oauth2proxy providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
+	@for m in . api bootstrap hack/thirdparty/conformance hack/thirdparty/kine hack/thirdparty/oauth2proxy providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	@hack/lint.sh
-	$(BIG) go -C hack/kube vet ./...
+	$(BIG) go -C hack/thirdparty/kube vet ./...
 	go -C hack/image vet .
-	command -v actionlint >/dev/null || PATH="$$PATH:$$(hack/conda.sh actionlint 1.7.12 actionlint)"; actionlint .github/workflows/*.yaml
+	command -v actionlint >/dev/null || PATH="$$PATH:$$(hack/thirdparty/conda.sh actionlint 1.7.12 actionlint)"; actionlint .github/workflows/*.yaml
 
 .PHONY: vulncheck
 vulncheck: ## Look for known vulnerabilities in the released modules; needs the Go vulnerability database
@@ -191,74 +191,74 @@ clusters: cluster-images $(if $(findstring :cilium,$(CLUSTERS)),cilium) ## Start
 	@go run ./test/cluster/shell $(CLUSTERS)
 
 kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the demo and tests
-	@hack/kube/build.sh bin/kube
+	@hack/thirdparty/kube/build.sh bin/kube
 
 .PHONY: kernel
 kernel: ## Prepare Debian's Linux 6.1 and QEMU for tests (needs root)
 	@test/kernel/build.sh
 
 metallb: ## Build MetalLB's controller for tests
-	@hack/metallb/build.sh bin/metallb
+	@hack/thirdparty/metallb/build.sh bin/metallb
 
 .PHONY: cilium
 cilium: ## Build Cilium for tests; the first build takes about 10 CPU minutes
 	@hack/deps.sh clang-19 jq
-	@hack/cilium/build.sh bin/cilium
+	@hack/thirdparty/cilium/build.sh bin/cilium
 
 .PHONY: kine oldest
 kine: kube ## Build kine, the datastore of k3s, for tests
-	@hack/kine/build.sh bin/kine
+	@hack/thirdparty/kine/build.sh bin/kine
 
 oldest: cluster-images ## Install the oldest supported Kubernetes, Helm and Gateway API for tests (needs root)
-	@hack/oldest.sh
+	@hack/thirdparty/oldest.sh
 
 .PHONY: oauth2-proxy
 oauth2-proxy: ## Build the image of oauth2-proxy and an OpenID Connect provider for tests
-	@hack/oauth2proxy/build.sh bin/oauth2-proxy
+	@hack/thirdparty/oauth2proxy/build.sh bin/oauth2-proxy
 
 contour: ## Build Contour for tests
-	@hack/contour/build.sh bin/contour
+	@hack/thirdparty/contour/build.sh bin/contour
 
 .PHONY: traefik
 traefik: ## Install Traefik for benchmarks
 	@mkdir -p bin
-	@programs=$$(hack/conda.sh traefik 3.7.1 traefik) && ln -sf "$$programs/traefik" bin/
+	@programs=$$(hack/thirdparty/conda.sh traefik 3.7.1 traefik) && ln -sf "$$programs/traefik" bin/
 
 .PHONY: kube-proxy
 kube-proxy: ## Install kube-proxy for benchmarks
 	@mkdir -p bin
-	@programs=$$(hack/conda.sh kubernetes 1.34.3 kubernetes-server kubernetes-node kubernetes-client) && ln -sf "$$programs/kube-proxy" bin/
+	@programs=$$(hack/thirdparty/conda.sh kubernetes 1.34.3 kubernetes-server kubernetes-node kubernetes-client) && ln -sf "$$programs/kube-proxy" bin/
 
 .PHONY: neighbors
 neighbors: ## Build cert-manager and external-dns for tests
-	@hack/neighbors/build.sh bin/neighbors
+	@hack/thirdparty/neighbors/build.sh bin/neighbors
 
 conformance-suite: ## Build the Gateway API conformance suite and its backend images
-	@hack/conformance/build.sh bin/conformance
-	@go -C hack/conformance mod download sigs.k8s.io/gateway-api
+	@hack/thirdparty/conformance/build.sh bin/conformance
+	@go -C hack/thirdparty/conformance mod download sigs.k8s.io/gateway-api
 	@install -D -m 644 -t bin/conformance/crd-experimental \
-		"$$(go -C hack/conformance list -m -f '{{.Dir}}' sigs.k8s.io/gateway-api)"/config/crd/experimental/gateway.networking.k8s.io_*.yaml
+		"$$(go -C hack/thirdparty/conformance list -m -f '{{.Dir}}' sigs.k8s.io/gateway-api)"/config/crd/experimental/gateway.networking.k8s.io_*.yaml
 
 services-suite: ## Build Kubernetes' LoadBalancer tests and the image of their Pods
-	@hack/services/build.sh bin/services
+	@hack/thirdparty/services/build.sh bin/services
 
 moto: ## Install moto, an AWS emulator, for tests
-	@hack/moto.sh bin/moto_server
+	@hack/thirdparty/moto.sh bin/moto_server
 
 helm: ## Install Helm for tests and releases
-	@hack/helm.sh bin/helm
+	@hack/thirdparty/helm.sh bin/helm
 
 kubectl: ## Install kubectl for tests
-	@hack/kubectl.sh bin/tools/kubectl
+	@hack/thirdparty/kubectl.sh bin/tools/kubectl
 
 envoy: ## Install Envoy for tests
-	@hack/envoy.sh bin/envoy
+	@hack/thirdparty/envoy.sh bin/envoy
 
 capi: ## Build Cluster API's controllers for tests; the first build takes about 13 CPU minutes
-	@hack/capi/build.sh bin/capi
+	@hack/thirdparty/capi/build.sh bin/capi
 
 clusterctl: ## Build clusterctl for tests
-	@hack/clusterctl/build.sh bin/clusterctl
+	@hack/thirdparty/clusterctl/build.sh bin/clusterctl
 
 # config/clusterctl/metadata.yaml must list the release series (major.minor) of VERSION.
 VERSION ?= v0.1.0
@@ -273,6 +273,6 @@ release: ## Publish VERSION to REGISTRY, and write its files to bin/release; see
 release-tools: helm ## Install the programs that a release needs in bin/tools
 	@mkdir -p bin/tools
 	@for tool in goreleaser=2.11.2 syft=1.44.0 cosign=3.0.4 crane=0.21.6; do \
-		name=$${tool%=*}; programs=$$(hack/conda.sh $$name $${tool#*=} $$name) && ln -sf "$$programs/$$name" bin/tools/ || exit; \
+		name=$${tool%=*}; programs=$$(hack/thirdparty/conda.sh $$name $${tool#*=} $$name) && ln -sf "$$programs/$$name" bin/tools/ || exit; \
 	done
 	go build -C hack/image -o ../../bin/image .

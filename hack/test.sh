@@ -22,7 +22,7 @@ unit() {
     # These packages mostly wait, so run more of them than there are cores and start the slowest first.
     stream . -count=1 -p 4 -parallel 10 "$@" ./test/integration ./internal/{agent,cli} ./test/schema $uncached &
     local waiting=$! failed=0 dir packages
-    for dir in . api hack/kube providers/aws bootstrap; do
+    for dir in . api hack/thirdparty/kube providers/aws bootstrap; do
       packages=$(tested "$dir" | awk '{print $1}' | grep -vxF "$uncached") || failed=1
       stream "$dir" -p 2 -parallel 4 "$@" $packages || failed=1
     done

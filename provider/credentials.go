@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
-	capicontract "fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/diag"
+	capicontract "fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -55,11 +55,11 @@ type InfraCluster struct {
 // credentials resolves the credentials for o from spec.credentialRef, or else from the Cluster's
 // InfraCluster if its kind is in Options.InfraClusters. If a reference cannot be read or resolved,
 // it returns a Problem and never falls back to the provider's default credentials.
-func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, *diag.Problem, error) {
+func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, *diagnostic.Problem, error) {
 	spec, _ := o.Contract()
 	out, field := Credentials{Ref: spec.CredentialRef, Namespace: o.GetNamespace()}, "spec.credentialRef"
 	if out.Ref == nil {
-		var problem *diag.Problem
+		var problem *diagnostic.Problem
 		var err error
 		if out, field, problem, err = r.inheritedCredentials(ctx, o, cluster); problem != nil || err != nil || out.Ref == nil {
 			return Credentials{}, problem, err
@@ -70,12 +70,12 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	}
 	name := out.Ref.Name
 	if out.Namespace != o.GetNamespace() {
-		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s refers to Secret %s in namespace %s, but the Secret must be in namespace %s. Move the Secret, or set spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
+		return Credentials{}, diagnostic.Problemf(contract.ReasonCredentialsNotFound, "%s refers to Secret %s in namespace %s, but the Secret must be in namespace %s. Move the Secret, or set spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
 	}
 	s := &corev1.Secret{}
 	err := r.live.Get(ctx, types.NamespacedName{Namespace: out.Namespace, Name: name}, s)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return out, diag.Problemf(contract.ReasonCredentialsNotFound, "Cannot read credentials from Secret %s: %v. Create the Secret, allow the provider to read it, or correct %s.", name, err, field), nil
+		return out, diagnostic.Problemf(contract.ReasonCredentialsNotFound, "Cannot read credentials from Secret %s: %v. Create the Secret, allow the provider to read it, or correct %s.", name, err, field), nil
 	}
 	if err != nil {
 		return out, nil, fmt.Errorf("reading Secret %s: %w", name, err)
@@ -87,9 +87,9 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 // inheritedCredentials returns the credential reference of the Cluster's InfraCluster, if any, and
 // a description of its source for messages. If the InfraCluster no longer exists, it returns the
 // last reference used.
-func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diag.Problem, error) {
-	missing := func(format string, args ...any) (Credentials, string, *diag.Problem, error) {
-		return Credentials{}, "", diag.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
+func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diagnostic.Problem, error) {
+	missing := func(format string, args ...any) (Credentials, string, *diagnostic.Problem, error) {
+		return Credentials{}, "", diagnostic.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
 	}
 	ref, found := capicontract.ReferenceOf(cluster, "infrastructureRef")
 	n := slices.IndexFunc(r.InfraClusters, func(k InfraCluster) bool { return k.GroupKind == ref.Kind })

@@ -210,7 +210,7 @@ func TestOnlyInheritedCredentialRefIsSaved(t *testing.T) {
 func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 	for kind, field := range map[string]string{"AWSCluster": "identityRef", "AzureCluster": "identityRef", "VSphereCluster": "identityRef", "GCPCluster": "credentialsRef"} {
 		t.Run(kind, func(t *testing.T) {
-			b, err := os.ReadFile(filepath.Join("..", "internal", "capi", "endpoint", "testdata", "infraclusters", infraGroup+"_"+strings.ToLower(kind)+"s.yaml"))
+			b, err := os.ReadFile(filepath.Join("..", "internal", "model", "capi", "endpoint", "testdata", "infraclusters", infraGroup+"_"+strings.ToLower(kind)+"s.yaml"))
 			if err != nil {
 				t.Fatal(err)
 			}

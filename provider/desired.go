@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	capicontract "fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/diag"
+	capicontract "fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -17,7 +17,7 @@ import (
 
 // prepare builds the argument for Provider.Ensure, and writes the finalizer and spec.endpoint to
 // the provider's custom resource. If it returns a Problem, the caller must not call the provider.
-func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Desired, *diag.Problem, error) {
+func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Desired, *diagnostic.Problem, error) {
 	spec, _ := p.object.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
 		return Desired{}, problem, err
@@ -59,7 +59,7 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 	if p.tenant != nil && len(w.SourceRanges) > 0 { // Source ranges that cannot be applied block all clients.
 		p.blocked = p.rejected
 	}
-	var problem *diag.Problem
+	var problem *diagnostic.Problem
 	if w.Credentials, problem, err = p.credentials(ctx, p.object, cluster); problem != nil || err != nil {
 		return Desired{}, problem, err
 	}
@@ -98,10 +98,10 @@ func (p *scope) ref(c Credentials, cluster *unstructured.Unstructured) (Ref, err
 
 // checkID returns a Problem if spec.id no longer names the external load balancer that this object
 // created, or if another object manages that load balancer.
-func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
+func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diagnostic.Problem, error) {
 	createdID := p.object.GetAnnotations()[contract.CreatedIDAnnotation]
 	if createdID != "" && spec.ID != "" && createdID != spec.ID {
-		return diag.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, createdID), nil
+		return diagnostic.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, createdID), nil
 	}
 	if spec.ID == "" {
 		return nil, nil
@@ -112,7 +112,7 @@ func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem
 	}
 	for _, x := range same {
 		if x.GetUID() != p.object.GetUID() && takesPrecedence(x, p.object) {
-			return diag.Problemf(contract.ReasonIDInUse, "spec.id: load balancer %s is already managed by %s/%s. Remove spec.id from one of the two objects.", spec.ID, x.GetNamespace(), x.GetName()), nil
+			return diagnostic.Problemf(contract.ReasonIDInUse, "spec.id: load balancer %s is already managed by %s/%s. Remove spec.id from one of the two objects.", spec.ID, x.GetNamespace(), x.GetName()), nil
 		}
 	}
 	return nil, nil

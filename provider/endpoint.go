@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -23,7 +23,7 @@ type endpointSources struct {
 
 type endpointDecision struct {
 	// wait, if set, explains why the load balancer cannot be created yet.
-	wait *diag.Problem
+	wait *diagnostic.Problem
 	// endpointToWrite, if set, must be written to spec.endpoint of the provider's custom resource
 	// before calling the provider.
 	endpointToWrite *clusterv1.Endpoint
@@ -31,7 +31,7 @@ type endpointDecision struct {
 	endpoint clusterv1.Endpoint
 	// endpointMismatch is set if the existing load balancer keeps an endpoint other than the
 	// requested one.
-	endpointMismatch *diag.Problem
+	endpointMismatch *diagnostic.Problem
 }
 
 // resolveEndpoint decides which host and port to request from the provider. An endpoint is copied
@@ -47,15 +47,15 @@ func resolveEndpoint(s endpointSources) endpointDecision {
 	case !isSet(cluster) || sameEndpoint(cluster, s.loadBalancer):
 	case s.exists: // Other controllers handle a mismatch between the Cluster and the LoadBalancer.
 	case !isSet(s.loadBalancer):
-		return endpointDecision{wait: diag.Problemf(contract.ReasonEndpointNotPropagated, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", formatEndpoint(cluster))}
+		return endpointDecision{wait: diagnostic.Problemf(contract.ReasonEndpointNotPropagated, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", formatEndpoint(cluster))}
 	default:
-		return endpointDecision{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", formatEndpoint(cluster), formatEndpoint(s.loadBalancer))}
+		return endpointDecision{wait: diagnostic.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", formatEndpoint(cluster), formatEndpoint(s.loadBalancer))}
 	}
 	switch {
 	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.object):
 		return endpointDecision{endpoint: s.object}
 	case s.exists && isSet(s.object):
-		return endpointDecision{endpoint: s.object, endpointMismatch: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this provider object to replace the external load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
+		return endpointDecision{endpoint: s.object, endpointMismatch: diagnostic.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this provider object to replace the external load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
 	}
 	push := s.loadBalancer
 	return endpointDecision{endpointToWrite: &push, endpoint: push}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -50,7 +50,7 @@ func TestResolveEndpoint(t *testing.T) {
 	}
 }
 
-func reasonOf(p *diag.Problem) string {
+func reasonOf(p *diagnostic.Problem) string {
 	if p == nil {
 		return ""
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	capicontract "fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	capicontract "fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -53,8 +53,8 @@ func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.
 // none.
 func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBalancer) (*unstructured.Unstructured, error) {
 	name := o.GetLabels()[clusterv1.ClusterNameLabel]
-	if l != nil && lifecycle.ClusterName(l) != "" {
-		name = lifecycle.ClusterName(l)
+	if l != nil && targetstate.ClusterName(l) != "" {
+		name = targetstate.ClusterName(l)
 	}
 	if name == "" {
 		return nil, nil
@@ -64,16 +64,16 @@ func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBal
 
 // isControlPlane reports whether l is the control plane load balancer of its Cluster. It returns a
 // Problem if the controller lacks the permission to find out.
-func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diag.Problem, error) {
+func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diagnostic.Problem, error) {
 	if l.Spec.Role != "" || cluster == nil {
-		return lifecycle.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
+		return targetstate.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
 	}
 	var annotations map[string]string
-	if ref, found := capicontract.ReferenceOf(cluster, "controlPlaneRef"); found && cluster.GetAnnotations()[lifecycle.NameAnnotation] == "" {
+	if ref, found := capicontract.ReferenceOf(cluster, "controlPlaneRef"); found && cluster.GetAnnotations()[targetstate.NameAnnotation] == "" {
 		plane, err := capicontract.Read(ctx, r.live, r.mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
 		switch {
 		case apierrors.IsForbidden(err):
-			return false, diag.Problemf(contract.ReasonRoleUnknown,
+			return false, diagnostic.Problemf(contract.ReasonRoleUnknown,
 				"Cannot read the role from %s: %s. Grant this permission, or set spec.role on the LoadBalancer.",
 				ref, describeDenial(err)), nil
 		case err != nil:
@@ -82,7 +82,7 @@ func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalanc
 			annotations = plane.GetAnnotations()
 		}
 	}
-	return lifecycle.RoleOf(l, lifecycle.ControlPlaneLoadBalancerName(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
+	return targetstate.RoleOf(l, targetstate.ControlPlaneLoadBalancerName(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
 }
 
 // pauseMessage returns why reconciliation is paused, or "" if it is not. "clusterctl move" counts

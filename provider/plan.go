@@ -7,7 +7,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -20,7 +20,7 @@ type desiredTarget struct {
 	// already registered.
 	overQuota bool
 	// missing explains why the target has no usable address.
-	missing *diag.Problem
+	missing *diagnostic.Problem
 	// drainTimeout limits how long open connections may continue during a drain. Zero means no limit.
 	drainTimeout time.Duration
 }

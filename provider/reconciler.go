@@ -11,8 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/provider/contract"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -67,7 +67,7 @@ type record struct {
 // target changes do not bypass the backoff. key identifies the desired state that failed.
 type failedUpdate struct {
 	key     string
-	problem *diag.Problem
+	problem *diagnostic.Problem
 	mode    requeueMode
 	times   int
 	retryAt time.Time
@@ -129,7 +129,7 @@ type scope struct {
 	// tenant owns the object's namespace, or is nil.
 	tenant *v1alpha1.Tenant
 	// blocked explains why the Tenant's load balancer must have no targets.
-	blocked *diag.Problem
+	blocked *diagnostic.Problem
 	// sourceRanges is the LoadBalancer's spec.sourceRanges.
 	sourceRanges []string
 	report
@@ -410,7 +410,7 @@ func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) 
 	case err != nil:
 		return p.handleProviderError(ctx, err), nil
 	}
-	p.problem = &diag.Problem{Reason: contract.ReasonDeleting, Message: "The external load balancer is being deleted."}
+	p.problem = &diagnostic.Problem{Reason: contract.ReasonDeleting, Message: "The external load balancer is being deleted."}
 	return requeuePoll, nil
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -18,13 +18,13 @@ func TestBudgetDelaysOnlyIdleObjects(t *testing.T) {
 			name, target string
 			rec          *record
 			mode         requeueMode
-			problem      *diag.Problem
+			problem      *diagnostic.Problem
 			want         time.Duration
 		}{
 			{name: "first", rec: first, mode: requeueResync, want: 60 * time.Second},
 			{name: "first, after an event", rec: first, mode: requeueResync, want: 60 * time.Second},
 			{name: "second", rec: &record{}, mode: requeueResync, want: 63 * time.Second},
-			{name: "problem", rec: &record{}, mode: requeueResync, problem: &diag.Problem{}, want: 60 * time.Second},
+			{name: "problem", rec: &record{}, mode: requeueResync, problem: &diagnostic.Problem{}, want: 60 * time.Second},
 			{name: "long drain", rec: &record{idlePolls: 99}, mode: requeuePoll, target: contract.StateRemoving, want: 60 * time.Second},
 			{name: "newly unhealthy", rec: &record{}, mode: requeuePoll, target: contract.StateUnhealthy, want: time.Second},
 			{name: "long unhealthy", rec: &record{idlePolls: 99}, mode: requeuePoll, target: contract.StateUnhealthy, want: 66 * time.Second},

@@ -12,8 +12,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -261,5 +261,5 @@ func ownedBy(o client.Object, loadBalancer string) bool {
 
 var tenantChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	return e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() ||
-		policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) || policy.ExclusionsChanged(e.ObjectOld, e.ObjectNew)
+		tenancy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) || tenancy.ExclusionsChanged(e.ObjectOld, e.ObjectNew)
 }}

@@ -10,9 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -34,13 +34,13 @@ const maxObserved = 1000
 type report struct {
 	paused string
 	// problem explains why the reconcile could not complete.
-	problem *diag.Problem
+	problem *diagnostic.Problem
 	// exists and absent are both false if it is unknown whether the load balancer exists.
 	exists, absent bool
 	state          *State
 	// endpointMismatch and rejected explain why the external load balancer could not be updated to
 	// match the spec. Neither stops target updates.
-	endpointMismatch, rejected *diag.Problem
+	endpointMismatch, rejected *diagnostic.Problem
 	planned                    *targetPlan
 	// groups lists the TargetGroups that this reconcile read.
 	groups                     []contract.ObservedTargetGroup
@@ -55,7 +55,7 @@ type report struct {
 // fail records a configuration error for the object's status. The returned mode retries only at the
 // next periodic resync.
 func (r *report) fail(reason, message string) requeueMode {
-	r.problem = &diag.Problem{Reason: reason, Message: message}
+	r.problem = &diagnostic.Problem{Reason: reason, Message: message}
 	return requeueResync
 }
 
@@ -79,13 +79,13 @@ func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode 
 	case IsTerminal(err):
 		reason, advice, u = contract.ReasonProviderRejected, "retrying after a change or resync", requeueResync
 	}
-	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
+	p.problem = diagnostic.Problemf(reason, "%s; %s.", err, advice)
 	log.Info("provider call failed", "reason", reason, "error", err.Error())
 	return u
 }
 
 func (p *scope) event(kind, reason, action, format string, args ...any) {
-	p.events.Eventf(p.object, nil, kind, reason, action, "%s", diag.Message(fmt.Sprintf(format, args...)))
+	p.events.Eventf(p.object, nil, kind, reason, action, "%s", diagnostic.Message(fmt.Sprintf(format, args...)))
 }
 
 // describeTargets computes status.targetKind and status.targetSelector.
@@ -94,12 +94,12 @@ func (p *scope) describeTargets(l *clusterv1.LoadBalancer) {
 	switch k := l.Spec.TargetKind; {
 	case k != nil && k.Kind != "":
 		kind = schema.GroupKind{Group: k.APIGroup, Kind: k.Kind}
-	case lifecycle.ClusterName(l) != "":
+	case targetstate.ClusterName(l) != "":
 		kind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Machine"}
 	}
 	p.targetKind = kind.String()
 	s, err := metav1.LabelSelectorAsSelector(l.Spec.Selector)
-	if of := lifecycle.KindOf(kind.Kind); err == nil && s.Empty() && of != "" {
+	if of := targetstate.KindOf(kind.Kind); err == nil && s.Empty() && of != "" {
 		s, err = of.Selector(l)
 	}
 	if err != nil {
@@ -238,7 +238,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 }
 
 // mismatch returns why the load balancer does not match its spec, or nil if no mismatch is known.
-func (r *report) mismatch() *diag.Problem {
+func (r *report) mismatch() *diagnostic.Problem {
 	switch {
 	case r.problem != nil:
 		return r.problem
@@ -247,23 +247,23 @@ func (r *report) mismatch() *diag.Problem {
 	case r.endpointMismatch != nil:
 		return r.endpointMismatch
 	case r.state != nil && len(r.state.Drift) > 0:
-		return &diag.Problem{Reason: contract.ReasonDrift, Message: r.state.Drift[0]}
+		return &diagnostic.Problem{Reason: contract.ReasonDrift, Message: r.state.Drift[0]}
 	}
 	return nil
 }
 
 // degraded returns the cause of the Degraded condition, or nil if there is none.
-func (r *report) degraded(mismatch *diag.Problem) *diag.Problem {
+func (r *report) degraded(mismatch *diagnostic.Problem) *diagnostic.Problem {
 	switch {
 	case mismatch != nil:
 		return mismatch
 	case r.planned == nil:
 	case len(r.groups) == 0:
-		return &diag.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup, so its targets are left unchanged. Correct spec.selector or create a TargetGroup. To remove all targets, use an empty TargetGroup."}
+		return &diagnostic.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup, so its targets are left unchanged. Correct spec.selector or create a TargetGroup. To remove all targets, use an empty TargetGroup."}
 	case len(r.planned.targets) > 0 && !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.Reason != contract.ReasonQuotaExceeded }):
-		return &diag.Problem{Reason: contract.ReasonQuotaExceeded, Message: r.planned.targets[0].Message}
+		return &diagnostic.Problem{Reason: contract.ReasonQuotaExceeded, Message: r.planned.targets[0].Message}
 	case !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.State == contract.StateActive }):
-		return &diag.Problem{Reason: contract.ReasonNoActiveTargets, Message: "No target is receiving traffic. See status.targets."}
+		return &diagnostic.Problem{Reason: contract.ReasonNoActiveTargets, Message: "No target is receiving traffic. See status.targets."}
 	}
 	return nil
 }
@@ -285,12 +285,12 @@ func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 }
 
 // validate returns a Problem if w has no ports or uses an unsupported feature.
-func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diag.Problem {
-	unsupported := func(field, feature string) *diag.Problem {
-		return diag.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s: the provider does not support %s. Remove the setting, or use another provider or class.", l.Name, field, feature)
+func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diagnostic.Problem {
+	unsupported := func(field, feature string) *diagnostic.Problem {
+		return diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s: the provider does not support %s. Remove the setting, or use another provider or class.", l.Name, field, feature)
 	}
 	if len(w.Ports) == 0 {
-		return diag.Problemf(contract.ReasonPending, "LoadBalancer %s has no ports. Add one to spec.ports.", l.Name)
+		return diagnostic.Problemf(contract.ReasonPending, "LoadBalancer %s has no ports. Add one to spec.ports.", l.Name)
 	}
 	for i, p := range w.Ports {
 		field := fmt.Sprintf("spec.ports[%d]", i)

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/examples/foo-provider/api"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -34,7 +34,7 @@ func TestWriteStatusRejectsStaleObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := &scope{reconciler: &reconciler{client: c}, object: old}
-	p.problem = &diag.Problem{Reason: contract.ReasonProviderError, Message: "503"}
+	p.problem = &diagnostic.Problem{Reason: contract.ReasonProviderError, Message: "503"}
 	if _, err := p.writeStatus(t.Context()); !apierrors.IsConflict(err) {
 		t.Errorf("writeStatus() = %v, want a conflict", err)
 	}

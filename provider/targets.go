@@ -10,9 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
@@ -44,7 +44,7 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 		return selection{}, err
 	}
 	out := selection{drainTimeout: drainTimeout}
-	groups := slices.Collect(policy.Items(all.Items)) // Unselected TargetGroups also count toward the Tenant's quota.
+	groups := slices.Collect(tenancy.Items(all.Items)) // Unselected TargetGroups also count toward the Tenant's quota.
 	admission := translate.Admit(groups, p.tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	var overQuota []desiredTarget
@@ -79,13 +79,13 @@ func (p *scope) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 	_, err := netip.ParseAddr(t.Address)
 	switch {
 	case t.Address == "":
-		t.missing = &diag.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
+		t.missing = &diagnostic.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
 	case p.blocked != nil:
 		t.missing = p.blocked
 	case !p.mayServe(t.Address):
-		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", t.Address)
+		t.missing = diagnostic.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", t.Address)
 	case err != nil && !p.Supports.Names:
-		t.missing = diag.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add an IP address to the target.", t.Address)
+		t.missing = diagnostic.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add an IP address to the target.", t.Address)
 	}
 	if t.missing != nil {
 		t.Address = ""

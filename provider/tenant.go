@@ -8,9 +8,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -25,13 +25,13 @@ func (p *scope) restrictToTenant(ctx context.Context, candidates []*clusterv1.Lo
 	if err := p.client.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing Tenants: %w", err)
 	}
-	p.tenant = policy.TenantOf(p.object.GetNamespace(), policy.Items(tenants.Items))
+	p.tenant = tenancy.TenantOf(p.object.GetNamespace(), tenancy.Items(tenants.Items))
 	if p.tenant == nil {
 		return candidates, nil
 	}
 	i := slices.IndexFunc(candidates, func(l *clusterv1.LoadBalancer) bool { return ownedBy(p.object, l.Name) })
 	if i < 0 { // An orphaned object must not keep serving, because the Tenant could be suspended.
-		p.blocked = diag.Problemf(contract.ReasonNoLoadBalancer, "This object is in a Tenant's namespace, but no LoadBalancer owns it. Delete it, and give the Tenant a class with spec.infrastructureTemplate.")
+		p.blocked = diagnostic.Problemf(contract.ReasonNoLoadBalancer, "This object is in a Tenant's namespace, but no LoadBalancer owns it. Delete it, and give the Tenant a class with spec.infrastructureTemplate.")
 		return []*clusterv1.LoadBalancer{{}}, nil
 	}
 	l, class := candidates[i], &v1alpha1.LoadBalancerClass{}
@@ -43,9 +43,9 @@ func (p *scope) restrictToTenant(ctx context.Context, candidates []*clusterv1.Lo
 		return nil, fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
 	}
 	if r, rejected := translate.Rejection(translate.Validate(l, class, p.tenant)); rejected {
-		p.blocked = diag.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s was rejected: %s: %s.", l.Name, r.Field, r.Message)
+		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s was rejected: %s: %s.", l.Name, r.Field, r.Message)
 	} else if translate.CreatedForOtherClass(p.object, l) { // The tenant can pause the manager, which would replace the object.
-		p.blocked = diag.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s now has the class %s, but this object was created for another class. Delete this object.", l.Name, l.Spec.ClassName)
+		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s now has the class %s, but this object was created for another class. Delete this object.", l.Name, l.Spec.ClassName)
 	}
 	return []*clusterv1.LoadBalancer{translate.ForProvider(l, p.tenant)}, nil
 }

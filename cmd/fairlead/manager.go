@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli/command"
 	"fairlead.dev/fairlead/internal/manager"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"github.com/spf13/cobra"
 )
 
@@ -41,7 +41,7 @@ manager, but new ones stay pending.`,
 	addLeaderElectionFlags(c, &o.LeaderElection)
 	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
 	hideTestFlags(c, "controllers")
-	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunnel.DefaultAliasRange,
+	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunneladdr.DefaultAliasRange,
 		"unused IPv4 CIDR that stands for tunneled Pods on the proxy hosts; it needs one /16 for each tunnel, and one more")
 	f.StringVar(&o.AutoJoinServer, "auto-join-server", "", "URL at which agents reach the hub; if set, Cluster API Clusters with the label fairlead.dev/join=true become tenants, which needs more permissions (Helm value autoJoin.server, or config/rbac/auto-join)")
 	f.StringVar(&o.DNSResolver, "dns-resolver", "", "host:port of the DNS server that the DNSResolvable condition asks (default: the system's resolver)")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	"github.com/spf13/cobra"
 )
 

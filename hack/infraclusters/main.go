@@ -1,7 +1,7 @@
 // Command infraclusters generates test data from the InfraCluster CRDs of Cluster API
 // infrastructure providers. It prunes each CRD to the fields that Fairlead uses: the control plane
 // endpoint, the settings required to set that endpoint, and credential references. Tests validate
-// the provider table in internal/capi/endpoint against the result.
+// the provider table in internal/model/capi/endpoint against the result.
 //
 // Run it in the repository root after changing that table or a provider version below. It downloads
 // the providers' Go modules if needed. Providers without a downloadable module are not covered.
@@ -16,12 +16,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"sigs.k8s.io/yaml"
 )
 
 const (
-	outputDir      = "internal/capi/endpoint/testdata/infraclusters"
+	outputDir      = "internal/model/capi/endpoint/testdata/infraclusters"
 	infrastructure = "infrastructure.cluster.x-k8s.io"
 )
 

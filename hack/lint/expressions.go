@@ -16,10 +16,10 @@ import (
 // A tenant's regular expression can need gigabytes, so only package regex, which measures it first, may parse
 // or compile one. Other packages compile their own expressions in the declaration of a package-level variable.
 
-const regexFolder = "internal/regex"
+const regexFolder = "internal/model/regex"
 
 // afterValidation lists the folders that see only the expressions that package translate has accepted.
-var afterValidation = []string{"internal/budget/", "internal/dataplane/", "internal/lb/"}
+var afterValidation = []string{"internal/model/budget/", "internal/dataplane/", "internal/model/lb/"}
 
 func checkExpressions(out io.Writer, root string) error {
 	files := os.DirFS(root)

@@ -3,7 +3,7 @@ package main
 import "testing"
 
 func TestFindUnmeasuredExpressions(t *testing.T) {
-	const header = `package x; import ("regexp"; tree "regexp/syntax"; "fairlead.dev/fairlead/internal/regex"); `
+	const header = `package x; import ("regexp"; tree "regexp/syntax"; "fairlead.dev/fairlead/internal/model/regex"); `
 	for code, want := range map[string]int{
 		`var a = regexp.MustCompile("a")`:           0,
 		`func f() { a.Match(regexp.QuoteMeta(s)) }`: 0,

@@ -21,7 +21,7 @@ fi
 
 if ! type node npm &>/dev/null; then
   echo "node or npm is not in PATH, so trying to install Node.js" >&2
-  PATH=$(hack/conda.sh nodejs 22 nodejs):$PATH
+  PATH=$(hack/thirdparty/conda.sh nodejs 22 nodejs):$PATH
 fi
 
 # Usage: add_package NAME@VERSION SHA256 DIR FILE...

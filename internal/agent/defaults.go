@@ -12,10 +12,10 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/aliases"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
@@ -167,21 +167,21 @@ func (d *defaults) Class() string {
 	if d.hub.List(ctx, list, client.UnsafeDisableDeepCopy) != nil {
 		return ""
 	}
-	return policy.DefaultClass(d.Tenant(), policy.Items(list.Items))
+	return tenancy.DefaultClass(d.Tenant(), tenancy.Items(list.Items))
 }
 
 // CheckClass implements syncer.Defaults.
-func (d *defaults) CheckClass(name string) *diag.Problem {
+func (d *defaults) CheckClass(name string) *diagnostic.Problem {
 	t, class := d.Tenant(), &v1alpha1.LoadBalancerClass{}
 	if t == nil {
-		return diag.Problemf(clusterv1.ReasonPending, "the load balancer classes have not been read yet")
+		return diagnostic.Problemf(clusterv1.ReasonPending, "the load balancer classes have not been read yet")
 	}
 	if !d.lookup(name, class) {
 		class = nil
 	}
 	for _, p := range translate.Validate(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: name}}, class, t) {
 		if p.Field == "spec.className" {
-			return &diag.Problem{Reason: p.Reason, Message: p.Message}
+			return &diagnostic.Problem{Reason: p.Reason, Message: p.Message}
 		}
 	}
 	return nil

@@ -2,7 +2,7 @@ package app
 
 import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/placement"
+	"fairlead.dev/fairlead/internal/model/placement"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )

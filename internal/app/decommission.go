@@ -8,19 +8,19 @@ import (
 	"os"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy"
 	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/tunnels"
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const ringUpdateDelay = 500 * time.Millisecond

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 // EnvoySupervisor implements `fairlead envoy`.

@@ -11,8 +11,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/compact"
@@ -22,6 +20,8 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/manager/leader"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	appsv1 "k8s.io/api/apps/v1"
@@ -187,7 +187,7 @@ func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	if err := hub.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, n); err != nil {
 		return "", fmt.Errorf("reading namespace %s: %w", metav1.NamespaceSystem, err)
 	}
-	if err := ack.CheckVersions(n.ResourceVersion); err != nil {
+	if err := proxystate.CheckVersions(n.ResourceVersion); err != nil {
 		return "", err
 	}
 	return string(n.UID), nil

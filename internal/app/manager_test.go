@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -53,7 +53,7 @@ func TestManagerRejectsNonIntegerResourceVersions(t *testing.T) {
 			return nil
 		},
 	})
-	if _, err := hubUID(t.Context(), hub); !errors.Is(err, ack.ErrUnorderedVersions) {
-		t.Errorf("got error %v, want %v", err, ack.ErrUnorderedVersions)
+	if _, err := hubUID(t.Context(), hub); !errors.Is(err, proxystate.ErrUnorderedVersions) {
+		t.Errorf("got error %v, want %v", err, proxystate.ErrUnorderedVersions)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -52,7 +52,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		if px.Status.Frontends != 1 {
 			return fmt.Errorf("%d frontends", px.Status.Frontends)
 		}
-		return checkApplied(px.Status.AppliedResourceVersions[ack.Addresses], address.ResourceVersion)
+		return checkApplied(px.Status.AppliedResourceVersions[proxystate.Addresses], address.ResourceVersion)
 	})
 	lease := &coordinationv1.Lease{}
 	if err := h.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, lease); err != nil {
@@ -117,7 +117,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return errors.Join(checkApplied(px.Status.AppliedResourceVersions[ack.TargetGroups], tg.ResourceVersion), checkApplied(px.Status.ReportResourceVersion, r.ResourceVersion))
+			return errors.Join(checkApplied(px.Status.AppliedResourceVersions[proxystate.TargetGroups], tg.ResourceVersion), checkApplied(px.Status.ReportResourceVersion, r.ResourceVersion))
 		}
 	}
 	poll.Eventually(t, waitTimeout, "the target to be reported as draining", targetReported(v1alpha1.ReportedDraining, 1))

@@ -15,7 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/hybrid"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -3,7 +3,7 @@ package dataplane
 import (
 	"context"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Dataplane forwards traffic on this host according to an lb.Config. Check, Recover and Apply are

@@ -3,7 +3,7 @@ package dataplane
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Flow is a connection or UDP flow that is forwarded directly. It is comparable.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Outcomes counts TCP connection attempts by their result. The counts may cover only a sample of the

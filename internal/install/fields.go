@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/config/crd"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -90,7 +90,7 @@ func (c *Cluster) checkFields(ctx context.Context, definitions []*unstructured.U
 	if len(problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s. Remove or replace these fields, and try again", ErrUnknownFields, diag.Clauses(problems, maxListedFields))
+	return fmt.Errorf("%w: %s. Remove or replace these fields, and try again", ErrUnknownFields, diagnostic.Clauses(problems, maxListedFields))
 }
 
 // findUnknownFields describes up to maxListedFields spec fields that objects have and their CRD lacks.
@@ -101,7 +101,7 @@ func (c *Cluster) findUnknownFields(ctx context.Context, definition *unstructure
 
 	var problems []string
 	err := eachItem(ctx, c, list, func(o *unstructured.Unstructured) error {
-		name := diag.Truncate(path.Join(o.GetNamespace(), o.GetName()), maxQuotedBytes)
+		name := diagnostic.Truncate(path.Join(o.GetNamespace(), o.GetName()), maxQuotedBytes)
 		spec.visitUnknown(o.Object["spec"], "spec", func(field string) {
 			if len(problems) < maxListedFields {
 				problems = append(problems, fmt.Sprintf("%s %s has the unknown field %q", kind.Kind, name, field))

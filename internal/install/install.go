@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
@@ -63,8 +63,8 @@ func connect(ctx context.Context, cfg *rest.Config, newClient client.NewClientFu
 }
 
 // checkVersion fails if the cluster is too old for role.
-func (c *Cluster) checkVersion(ctx context.Context, role platform.Role) error {
-	version, err := platform.ServerVersion(ctx, c.Config)
+func (c *Cluster) checkVersion(ctx context.Context, role minversion.Role) error {
+	version, err := minversion.ServerVersion(ctx, c.Config)
 	if err != nil {
 		return err
 	}

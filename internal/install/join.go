@@ -15,8 +15,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/agent"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/credential"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -86,7 +86,7 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(h.checkVersion(ctx, platform.Hub), cluster.checkVersion(ctx, platform.Tenant)); err != nil {
+	if err := errors.Join(h.checkVersion(ctx, minversion.Hub), cluster.checkVersion(ctx, minversion.Tenant)); err != nil {
 		return nil, err
 	}
 	installed, err := cluster.agent(ctx)

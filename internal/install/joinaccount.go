@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -19,9 +19,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
-	"fairlead.dev/fairlead/internal/credential"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
@@ -63,7 +63,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 		return nil, err
 	}
 	tenantNames := map[string]string{}
-	for owned, tenant := range policy.TenantsByNamespace(policy.Items(tenants.Items)) {
+	for owned, tenant := range tenancy.TenantsByNamespace(tenancy.Items(tenants.Items)) {
 		tenantNames[owned] = tenant.Name
 	}
 
@@ -86,7 +86,7 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 					name = describeRetained(kind, o)
 				}
 				switch {
-				case policy.IsTunnelEntry(o):
+				case tenancy.IsTunnelEntry(o):
 					// The manager deletes it after the last Tenant with a tunnel.
 				case o.GetDeletionTimestamp() != nil:
 					deleting = append(deleting, name)
@@ -326,7 +326,7 @@ func (h *Hub) whyProxyPodsRemain(ctx context.Context) error {
 		}
 	}
 	if len(unreachable) > 0 {
-		return errors.New(diag.StuckProxyPods(v1alpha1.ProxyPodNamespace, unreachable...))
+		return errors.New(diagnostic.StuckProxyPods(v1alpha1.ProxyPodNamespace, unreachable...))
 	}
 	return fmt.Errorf("it is terminating; if `kubectl -n %s get pods -o wide` shows a Pod on a node that is off, "+
 		"delete that Pod with --force", v1alpha1.ProxyPodNamespace)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -72,7 +72,7 @@ func (s fieldSchema) visitUnknown(value any, path string, visit func(path string
 	switch value := value.(type) {
 	case map[string]any:
 		for _, name := range slices.Sorted(maps.Keys(value)) {
-			s.field(name).visitUnknown(value[name], path+"."+diag.Truncate(name, maxQuotedBytes), visit)
+			s.field(name).visitUnknown(value[name], path+"."+diagnostic.Truncate(name, maxQuotedBytes), visit)
 		}
 	case []any:
 		for i, item := range value {

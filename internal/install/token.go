@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/credential"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -239,7 +239,7 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if err != nil {
 		return nil, err
 	}
-	if err := h.checkVersion(ctx, platform.Hub); err != nil {
+	if err := h.checkVersion(ctx, minversion.Hub); err != nil {
 		return nil, err
 	}
 	if t != nil && t.BoundClusterUID() != "" {

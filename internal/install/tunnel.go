@@ -14,11 +14,11 @@ import (
 	"fairlead.dev/fairlead/config/connector"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/connectors"
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -182,8 +182,8 @@ func (h *Hub) removeOrphans(ctx context.Context, tenant string, force bool) erro
 		}
 		return client.IgnoreNotFound(h.Delete(ctx, o))
 	}
-	for namespace := range policy.Items(namespaces.Items) {
-		if policy.TenantOf(namespace.Name, policy.Items(tenants.Items)) != nil {
+	for namespace := range tenancy.Items(namespaces.Items) {
+		if tenancy.TenantOf(namespace.Name, tenancy.Items(tenants.Items)) != nil {
 			continue
 		}
 		if err := h.each(ctx, &clusterv1.LoadBalancerList{}, namespace.Name, remove); err != nil {
@@ -236,15 +236,15 @@ func (h *Hub) checkTunnel(ctx context.Context, cluster *Cluster, tenant string) 
 	}
 
 	condition := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionTunnelConnected)
-	updated := set.Status.ObservedGeneration >= set.Generation && set.Status.UpdatedReplicas == tunnel.Lanes
+	updated := set.Status.ObservedGeneration >= set.Generation && set.Status.UpdatedReplicas == tunneladdr.Lanes
 	switch {
-	case len(unscheduled) == tunnel.Lanes || (len(unscheduled) > 0 && !updated):
+	case len(unscheduled) == tunneladdr.Lanes || (len(unscheduled) > 0 && !updated):
 		return errors.New("a connector cannot be scheduled: " + unscheduled[0])
 	case condition == nil:
 		return errors.New("the Tenant has no condition TunnelConnected yet")
 	case condition.Status != metav1.ConditionTrue:
 		return errors.New(condition.Message)
-	case !updated || int(set.Status.ReadyReplicas)+len(unscheduled) < tunnel.Lanes:
+	case !updated || int(set.Status.ReadyReplicas)+len(unscheduled) < tunneladdr.Lanes:
 		return errors.New("the connectors are starting")
 	case len(unscheduled) > 0:
 		h.progress("Warning: the tunnel has one connector until another node can run the second: %s", unscheduled[0])
@@ -260,12 +260,12 @@ func (h *Hub) suggestTunnel(ctx context.Context, name string) {
 		return
 	}
 
-	for other := range policy.Items(tenants.Items) {
-		if other.Name == name || policy.ShareTargets(t, other) {
+	for other := range tenancy.Items(tenants.Items) {
+		if other.Name == name || tenancy.ShareTargets(t, other) {
 			continue
 		}
-		for _, network := range policy.TargetRanges(t) {
-			if slices.Contains(policy.TargetRanges(other), network) {
+		for _, network := range tenancy.TargetRanges(t) {
+			if slices.Contains(tenancy.TargetRanges(other), network) {
 				h.progress("Warning: Tenant %s also has the target CIDR %s. If these are separate networks, join again with --tunnel",
 					other.Name, network)
 				return

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -63,7 +63,7 @@ func TenantOf(ctx context.Context, c client.Reader, namespace string) (*v1alpha1
 	if err := c.List(ctx, list, client.MatchingFields{TenantByNamespace: namespace}, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing tenants of namespace %s: %w", namespace, err)
 	}
-	return policy.TenantOf(namespace, policy.Items(list.Items)).DeepCopy(), nil
+	return tenancy.TenantOf(namespace, tenancy.Items(list.Items)).DeepCopy(), nil
 }
 
 // Handler returns an informer event handler that calls set for added and updated objects and forget
@@ -100,7 +100,7 @@ type Versions struct {
 
 type observation struct {
 	content string
-	version ack.Version
+	version proxystate.Version
 }
 
 // NewVersions returns an empty Versions.
@@ -108,8 +108,8 @@ func NewVersions() *Versions { return &Versions{seen: map[types.UID]observation{
 
 // Of returns the earliest resource version at which o was seen with its current generation, labels
 // and deletion state. It returns 0 if the resource version cannot be parsed.
-func (v *Versions) Of(o client.Object) ack.Version {
-	version, err := ack.ParseVersion(o.GetResourceVersion())
+func (v *Versions) Of(o client.Object) proxystate.Version {
+	version, err := proxystate.ParseVersion(o.GetResourceVersion())
 	if err != nil {
 		return 0
 	}

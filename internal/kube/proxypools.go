@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -17,7 +17,7 @@ func ProxyPoolsInUse(ctx context.Context, c client.Reader, tenant *v1alpha1.Tena
 	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing LoadBalancerClasses: %w", err)
 	}
-	classes := policy.ClassesByPool(policy.Items(list.Items))
+	classes := tenancy.ClassesByPool(tenancy.Items(list.Items))
 	return func(pool string) bool {
 		return len(list.Items) == 0 || classes.Allows(tenant, pool)
 	}, nil

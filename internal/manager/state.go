@@ -10,8 +10,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -23,7 +21,9 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -217,12 +217,12 @@ func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lea
 
 // addressesApplied reports whether every proxy in a pool has applied all changes to Address objects
 // up to the given resource version. It ignores proxies that were taken out of service.
-func (s *state) addressesApplied(proxyPool string, addresses ack.Version) bool {
-	return !slices.ContainsFunc(s.tracker.Pool(proxyPool), func(p *ack.Proxy) bool { return lacksAddresses(p, addresses) })
+func (s *state) addressesApplied(proxyPool string, addresses proxystate.Version) bool {
+	return !slices.ContainsFunc(s.tracker.Pool(proxyPool), func(p *proxystate.Proxy) bool { return lacksAddresses(p, addresses) })
 }
 
 // unreachableProxies returns the unreachable proxies because of which addressesApplied is false.
-func (s *state) unreachableProxies(proxyPool string, addresses ack.Version) (names []string) {
+func (s *state) unreachableProxies(proxyPool string, addresses proxystate.Version) (names []string) {
 	for _, p := range s.tracker.Pool(proxyPool) {
 		if !p.Live && lacksAddresses(p, addresses) {
 			names = append(names, p.Name)
@@ -231,8 +231,8 @@ func (s *state) unreachableProxies(proxyPool string, addresses ack.Version) (nam
 	return names
 }
 
-func lacksAddresses(p *ack.Proxy, addresses ack.Version) bool {
-	return !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < addresses)
+func lacksAddresses(p *proxystate.Proxy, addresses proxystate.Version) bool {
+	return !p.OutOfService && (!p.Reported || p.Applied[proxystate.Addresses] < addresses)
 }
 
 // classes returns the cached LoadBalancerClasses, which the caller must not change.
@@ -246,7 +246,7 @@ func (s *state) classes() []v1alpha1.LoadBalancerClass {
 
 // poolsOf returns the AddressPools of all classes that use a proxy pool.
 func (s *state) poolsOf(proxyPool string) (pools []string) {
-	for class := range policy.Items(s.classes()) {
+	for class := range tenancy.Items(s.classes()) {
 		if p := class.Spec.Proxy; p != nil && p.Pool == proxyPool {
 			pools = append(pools, class.Spec.AddressPools...)
 		}

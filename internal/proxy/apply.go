@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
@@ -123,7 +123,7 @@ func TestGoneEntryIsRestoredAfterReportDeletion(t *testing.T) {
 func TestModifiedStatusIsReverted(t *testing.T) {
 	for name, change := range map[string]func(*v1alpha1.Proxy){
 		"emptied":           func(px *v1alpha1.Proxy) { px.Status = v1alpha1.ProxyStatus{} },
-		"wrong versions":    func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[ack.LoadBalancers] = "999999" },
+		"wrong versions":    func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[proxystate.LoadBalancers] = "999999" },
 		"no report version": func(px *v1alpha1.Proxy) { px.Status.ReportResourceVersion = "" },
 		"replaced":          func(px *v1alpha1.Proxy) { px.UID, px.Status = "another", v1alpha1.ProxyStatus{} },
 		"pool":              func(px *v1alpha1.Proxy) { px.Spec.Pool = "core" },

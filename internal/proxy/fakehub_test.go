@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -227,7 +227,7 @@ func (h *fakeHub) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1a
 	out, err := h.update(px, func(o *v1alpha1.Proxy) {
 		o.Status = px.DeepCopy().Status
 		h.statuses++
-		h.journal.add("status %s", px.Status.AppliedResourceVersions[ack.LoadBalancers])
+		h.journal.add("status %s", px.Status.AppliedResourceVersions[proxystate.LoadBalancers])
 		if h.crashAfterStatus {
 			lost, h.unreachable, h.crashAfterStatus = true, true, false
 		}

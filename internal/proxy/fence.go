@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 // fenceReadTimeout limits how long a starting proxy waits to learn from the hub whether the proxy

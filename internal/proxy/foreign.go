@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"k8s.io/apimachinery/pkg/util/sets"
 )

@@ -12,9 +12,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -208,13 +208,13 @@ func (w *httpFixture) sync() *httpFixture {
 }
 
 // update changes an object, and returns its new resource version.
-func (w *httpFixture) update(o watch.Object) ack.Version {
+func (w *httpFixture) update(o watch.Object) proxystate.Version {
 	o.SetGeneration(o.GetGeneration() + 1)
 	w.set(o)
-	return ack.Version(w.version)
+	return proxystate.Version(w.version)
 }
 
-func (w *httpFixture) changeRoute() ack.Version {
+func (w *httpFixture) changeRoute() proxystate.Version {
 	w.route.Spec.Precedence += "a"
 	return w.update(w.route)
 }
@@ -230,8 +230,8 @@ func (w *httpFixture) addHTTPLoadBalancer() {
 	w.set(a)
 }
 
-func (w *httpFixture) acknowledges(kind string, version ack.Version) bool {
-	applied, _ := ack.ParseVersion(w.status().AppliedResourceVersions[kind])
+func (w *httpFixture) acknowledges(kind string, version proxystate.Version) bool {
+	applied, _ := proxystate.ParseVersion(w.status().AppliedResourceVersions[kind])
 	return applied >= version
 }
 
@@ -312,19 +312,19 @@ func TestHungHTTPDataplaneBlocksOnlyItsOwnAcknowledgements(t *testing.T) {
 		synctest.Wait()
 		w.expectListeners()
 		advance(3 * time.Second)
-		if !w.acknowledges(ack.Addresses, addressVersion) || !w.isDrained("db") || !w.isReleased("db") {
+		if !w.acknowledges(proxystate.Addresses, addressVersion) || !w.isDrained("db") || !w.isReleased("db") {
 			t.Errorf("layer 4 changes are not acknowledged: %+v, %+v", w.status(), w.reportOf("db"))
 		}
 
 		advance(time.Minute)
-		if w.acknowledges(ack.Routes, routeVersion) || w.isDrained("shop") || w.isReleased("shop") {
+		if w.acknowledges(proxystate.Routes, routeVersion) || w.isDrained("shop") || w.isReleased("shop") {
 			t.Errorf("HTTP changes are acknowledged too early: %+v, %+v", w.status(), w.reportOf("shop"))
 		}
 		w.expectReadyReason(report.ReasonApplyFailed)
 
 		w.http.resume()
 		advance(time.Second)
-		if !w.acknowledges(ack.Routes, routeVersion) || !w.isDrained("shop") || !w.isReleased("shop") {
+		if !w.acknowledges(proxystate.Routes, routeVersion) || !w.isDrained("shop") || !w.isReleased("shop") {
 			t.Errorf("HTTP changes are not acknowledged: %+v, %+v", w.status(), w.reportOf("shop"))
 		}
 		w.expectReadyReason(report.ReasonServing)
@@ -402,7 +402,7 @@ func TestOrdinaryHTTPUpdateCostsOneStatusWrite(t *testing.T) {
 		}
 
 		advance(time.Minute)
-		if !w.acknowledges(ack.Routes, version) || len(w.reportOf("shop").Rejected) > 0 {
+		if !w.acknowledges(proxystate.Routes, version) || len(w.reportOf("shop").Rejected) > 0 {
 			t.Errorf("the change is not acknowledged: %+v, %+v", w.status(), w.reportOf("shop"))
 		}
 		before = w.statuses()
@@ -419,7 +419,7 @@ func TestContinuousHTTPUpdatesAreAcknowledgedWithoutProblems(t *testing.T) {
 		w := newHTTPFixture(t).run()
 		w.http.change(func() { w.http.latency = 250 * time.Millisecond })
 
-		var versions []ack.Version
+		var versions []proxystate.Version
 		for i := range 100 {
 			versions = append(versions, w.changeRoute())
 			w.ingress.Spec.Ports[0].Mode = []clusterv1.Mode{"HTTPS", "HTTP"}[i%2]
@@ -427,10 +427,10 @@ func TestContinuousHTTPUpdatesAreAcknowledgedWithoutProblems(t *testing.T) {
 			advance(100 * time.Millisecond)
 
 			w.expectRejected()
-			if w.acknowledges(ack.Routes, versions[i]) {
+			if w.acknowledges(proxystate.Routes, versions[i]) {
 				t.Fatalf("change %d is acknowledged before it is applied", i)
 			}
-			if i >= 15 && !w.acknowledges(ack.Routes, versions[i-15]) {
+			if i >= 15 && !w.acknowledges(proxystate.Routes, versions[i-15]) {
 				t.Fatalf("change %d is not acknowledged after 1.5 s", i-15)
 			}
 		}
@@ -449,7 +449,7 @@ func TestProxyConfirmsNoDrainBeforeFirstHTTPUpdate(t *testing.T) {
 		advance(time.Minute)
 		w.expectAnnounced(layer4Address)
 		w.expectRejected("ingress")
-		if w.isDrained("shop") || w.acknowledges(ack.Routes, 1) {
+		if w.isDrained("shop") || w.acknowledges(proxystate.Routes, 1) {
 			t.Errorf("HTTP changes are acknowledged too early: %+v, %+v", w.status(), w.reportOf("shop"))
 		}
 

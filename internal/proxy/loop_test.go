@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -43,7 +43,7 @@ func TestNoApplyBeforeInitialSync(t *testing.T) {
 		w.proxy.inbox.Replace(watch.Tenants, nil, w.next())
 		advance(time.Millisecond)
 		w.expectListeners("192.0.2.1:80/TCP")
-		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "106" {
+		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[proxystate.Tenants] != "106" {
 			t.Errorf("status %+v", got)
 		}
 	})
@@ -196,7 +196,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 		}
 		advance(10 * time.Minute) // Random failures can repeat, and the backoff grows to a minute.
 		w.expectListeners(want...)
-		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
+		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[proxystate.LoadBalancers] == "" {
 			t.Errorf("status %+v, want %d frontends", st, len(want))
 		}
 		gone := 0
@@ -233,7 +233,7 @@ func TestFencedProxyServesNothing(t *testing.T) {
 		}
 		fence(nil)
 		w.expectListeners("192.0.2.1:80/TCP")
-		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != report.ReasonServing || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
+		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != report.ReasonServing || st.AppliedResourceVersions[proxystate.LoadBalancers] == "" {
 			t.Errorf("status after the fence was lifted: %+v", st)
 		}
 	})

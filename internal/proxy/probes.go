@@ -3,7 +3,7 @@ package proxy
 import (
 	"maps"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // probeTracker computes the probes that a Config needs. A probe is one health check of one target

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const repairPollInterval = time.Second

@@ -10,9 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/report"
@@ -82,7 +82,7 @@ func TestDrainingTargetsAreReportedUntilRemoved(t *testing.T) {
 		w.set(tg)
 		advance(100 * time.Millisecond)
 		w.expectReport("shop", "n2 Draining 4")
-		if st := w.status(); st.ReportResourceVersion != w.report("shop").ResourceVersion || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		if st := w.status(); st.ReportResourceVersion != w.report("shop").ResourceVersion || st.AppliedResourceVersions[proxystate.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
@@ -144,8 +144,8 @@ func TestReleasingAddressIsGoneWhenItsLastConnectionEnded(t *testing.T) {
 		w.dp.observe(dataplane.Observation{})
 		advance(100 * time.Millisecond)
 		w.expectReport("shop", "192.0.2.1 Gone 0")
-		if st := w.status(); st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
-			t.Errorf("applied Address version = %s, want %d", st.AppliedResourceVersions[ack.Addresses], w.version)
+		if st := w.status(); st.AppliedResourceVersions[proxystate.Addresses] != fmt.Sprint(w.version) {
+			t.Errorf("applied Address version = %s, want %d", st.AppliedResourceVersions[proxystate.Addresses], w.version)
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestWriteOrderIsCheckpointReportsStatus(t *testing.T) {
 		w.set(a)
 		advance(time.Second)
 		got := w.journal.take()
-		if want := []string{"apply", "report shop", "status " + w.status().AppliedResourceVersions[ack.LoadBalancers]}; !slices.Equal(got, want) {
+		if want := []string{"apply", "report shop", "status " + w.status().AppliedResourceVersions[proxystate.LoadBalancers]}; !slices.Equal(got, want) {
 			t.Errorf("order %q, want %q", got, want)
 		}
 	})
@@ -212,7 +212,7 @@ func TestForbiddenNamespaceDoesNotBlockOthers(t *testing.T) {
 		w.list(proxytest.Class(), bad, ending, good)
 		advance(time.Second)
 		w.expectReport("good", "n1 Gone 0")
-		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[proxystate.TargetGroups] == "" {
 			t.Errorf("status = %+v, want namespace bad unconfirmed", st)
 		}
 		w.hub.mu.Lock()

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
@@ -111,7 +111,7 @@ func TestFailedApplyRetriesAreRateLimited(t *testing.T) {
 		}
 		w.dp.fail(0)
 		advance(6 * time.Second)
-		if st := w.status(); st.AppliedResourceVersions[ack.LoadBalancers] != fmt.Sprint(w.version) {
+		if st := w.status(); st.AppliedResourceVersions[proxystate.LoadBalancers] != fmt.Sprint(w.version) {
 			t.Errorf("applied versions = %+v after recovery, want %d", st.AppliedResourceVersions, w.version)
 		}
 	})

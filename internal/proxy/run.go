@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/proxy/control"
 	"fairlead.dev/fairlead/internal/proxy/report"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // ErrRemoved, as the cause of the cancellation of Run's context, says that the caller will remove the

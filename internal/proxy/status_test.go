@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -32,7 +32,7 @@ func TestStatusUpdatesBackOffUnderChurn(t *testing.T) {
 			before := w.statuses()
 			one(i)
 			advance(time.Millisecond)
-			if w.statuses() != before+1 || w.status().AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
+			if w.statuses() != before+1 || w.status().AppliedResourceVersions[proxystate.Addresses] != fmt.Sprint(w.version) {
 				t.Errorf("got %d writes and applied versions %+v, want one immediate write", w.statuses()-before, w.status().AppliedResourceVersions)
 			}
 		}
@@ -47,7 +47,7 @@ func TestStatusUpdatesBackOffUnderChurn(t *testing.T) {
 			t.Errorf("got %d status writes in two seconds, want 5 to 7", n)
 		}
 		advance(report.MaxStatusInterval)
-		if got := w.status().AppliedResourceVersions[ack.Addresses]; got != fmt.Sprint(w.version) {
+		if got := w.status().AppliedResourceVersions[proxystate.Addresses]; got != fmt.Sprint(w.version) {
 			t.Errorf("final applied version = %s, want %d", got, w.version)
 		}
 		advance(2 * time.Second)
@@ -144,7 +144,7 @@ func TestStatusCatchesUpAfterHubOutage(t *testing.T) {
 		w.expectListeners("192.0.2.1:80/TCP")
 		w.hub.reconnect()
 		advance(2 * time.Second)
-		if st := w.status(); st.Frontends != 1 || st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
+		if st := w.status(); st.Frontends != 1 || st.AppliedResourceVersions[proxystate.Addresses] != fmt.Sprint(w.version) {
 			t.Errorf("two seconds after the hub came back: %+v", st)
 		}
 	})

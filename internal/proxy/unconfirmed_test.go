@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
@@ -30,7 +30,7 @@ func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
 				last := fmt.Sprint(w.version)
 				advance(within)
 				w.expectReport("good", "n1 Gone 0")
-				if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] != last {
+				if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[proxystate.TargetGroups] != last {
 					t.Errorf("status = %+v, want namespace bad unconfirmed and applied version %s", st, last)
 				}
 
@@ -41,7 +41,7 @@ func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
 					w.set(good)
 					advance(time.Second)
 					w.expectReport("good", fmt.Sprintf("n%d Gone 0", i))
-					if got := w.status().AppliedResourceVersions[ack.TargetGroups]; got != fmt.Sprint(w.version) {
+					if got := w.status().AppliedResourceVersions[proxystate.TargetGroups]; got != fmt.Sprint(w.version) {
 						t.Fatalf("applied version = %s after one second, want %d", got, w.version)
 					}
 				}
@@ -73,7 +73,7 @@ func TestReportsResumeAfterHubOutage(t *testing.T) {
 		w.hub.reconnect()
 		advance(2500 * time.Millisecond)
 		w.expectReport("shop", "n1 Gone 0")
-		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[proxystate.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -91,7 +91,7 @@ func TestReportsResumeAfterHubHang(t *testing.T) {
 		w.modifyHub(func(h *fakeHub) { h.hung = false })
 		advance(watch.RequestTimeout + 5*time.Second)
 		w.expectReport("shop", "n1 Gone 0")
-		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[proxystate.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -115,7 +115,7 @@ func TestRejectionInTerminatingNamespaceIsUnconfirmed(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(proxytest.Class(), l, a, proxytest.TargetGroup("shop", node(1, "")))
 		advance(time.Second)
-		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"shop"}) || st.AppliedResourceVersions[proxystate.LoadBalancers] == "" {
 			t.Errorf("status = %+v, want namespace shop unconfirmed", st)
 		}
 		// The proxy does not retry the rejected ProxyReport write before its backoff ends, unless the

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )

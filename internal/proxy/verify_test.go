@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/watch"
@@ -124,8 +124,8 @@ func TestProxyRejectsNonIntegerResourceVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := watch.ReadHub(t.Context(), hub, "edge-1"); !errors.Is(err, ack.ErrUnorderedVersions) {
-		t.Errorf("got error %v, want %v", err, ack.ErrUnorderedVersions)
+	if _, err := watch.ReadHub(t.Context(), hub, "edge-1"); !errors.Is(err, proxystate.ErrUnorderedVersions) {
+		t.Errorf("got error %v, want %v", err, proxystate.ErrUnorderedVersions)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"unicode"
 
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // Limits for the text in a LogEntry, in bytes.

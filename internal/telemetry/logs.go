@@ -3,7 +3,7 @@ package telemetry
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // StatusClientLeft is the status of a request that ended before it had a response, as in nginx's logs.

@@ -4,16 +4,12 @@ import (
 	"net/netip"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 )
 
-const (
-	// MTU is the minimum for IPv6.
-	MTU = 1280
-	// Port is the UDP port of WireGuard on a proxy's host.
-	Port = 7981
-	// Lanes is the number of a tenant's connectors. A connector's lane is its Pod's ordinal.
-	Lanes = 2
-)
+// MTU is the minimum for IPv6.
+const MTU = 1280
 
 // Key is a private or public WireGuard key.
 type Key = wgtypes.Key
@@ -35,7 +31,7 @@ type Tenant struct {
 	Namespace string
 	Block     netip.Prefix
 	// Keys has the current and the next public key of each lane's connector, if they are known.
-	Keys [Lanes][]Key
+	Keys [tunneladdr.Lanes][]Key
 }
 
 // ConnectorConfig configures a connector, except for its targets.

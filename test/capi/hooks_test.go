@@ -14,7 +14,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -39,7 +39,7 @@ func (c *cluster) setHooks(kind clusterv1.HookType, wait time.Duration, onMaxWai
 		c.t.Helper()
 		text := fmt.Sprintf(`{"spec":{"drainTimeout":%q,"machineHooks":{"type":%q,"maxWait":%q,"onMaxWait":%q}}}`, drain, kind, wait, onMaxWait)
 		kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), c.loadBalancer, client.RawPatch(types.MergePatchType, []byte(text))))
-		key := lifecycle.HookKey(kind, c.loadBalancer.Name)
+		key := targetstate.HookKey(kind, c.loadBalancer.Name)
 		poll.Eventually(c.t, waitTimeout, "hook "+key+" of each Machine", func(context.Context) error {
 			for _, m := range c.machines() {
 				if _, has := m.Annotations[key]; !has {
@@ -64,7 +64,7 @@ func (c *cluster) waitForBlockedDeletion(m *capiv1.Machine, reason string) {
 		if at == nil || at.Reason != reason {
 			return fmt.Errorf("got Deleting condition %+v", at)
 		}
-		if !lifecycle.HasHook(m.Annotations, c.loadBalancer.Name) {
+		if !targetstate.HasHook(m.Annotations, c.loadBalancer.Name) {
 			return errors.New("Machine has no deletion hook")
 		}
 		return nil
@@ -142,7 +142,7 @@ func (c *cluster) testManagerCleanup() {
 	c.t.Logf("%s\n%s", leave, out)
 	kubetest.Must(c.t, err)
 	for _, m := range c.machines() {
-		if lifecycle.HasAnyHook(m.Annotations) {
+		if targetstate.HasAnyHook(m.Annotations) {
 			c.t.Errorf("%s has %v", kubetest.Describe(&m), m.Annotations)
 		}
 	}

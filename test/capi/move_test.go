@@ -17,7 +17,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -166,7 +166,7 @@ func (c *moveFixture) waitForTargets(h *hub, b *balancer) {
 			if err := h.API.Get(c.t.Context(), client.ObjectKeyFromObject(m), has); err != nil {
 				return err
 			}
-			if !lifecycle.HasHook(has.Annotations, l.Name) {
+			if !targetstate.HasHook(has.Annotations, l.Name) {
 				return fmt.Errorf("Machine %s has no deletion hook; annotations: %v", m.Name, has.Annotations)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
@@ -90,7 +90,7 @@ func testNodeTargets(h *hub) {
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
 	for _, b := range balancers { // Both LoadBalancers must finish draining the Node first.
-		h.waitForNodeState(node, b.LoadBalancer, lifecycle.Disabled)
+		h.waitForNodeState(node, b.LoadBalancer, targetstate.Disabled)
 	}
 	apiServers["node-a"].crash()
 	more()
@@ -116,7 +116,7 @@ func testNodeTargets(h *hub) {
 		h.Delete(h.t, b.LoadBalancer)
 	}
 	kubetest.WaitSlow(h.t, h.API, node, waitTimeout, "to have no load balancer status annotation", func(n *corev1.Node) error {
-		if a := n.Annotations[lifecycle.StatusAnnotation]; a != "" {
+		if a := n.Annotations[targetstate.StatusAnnotation]; a != "" {
 			return fmt.Errorf("got annotation %s", a)
 		}
 		return nil
@@ -136,10 +136,10 @@ func (h *hub) waitForActiveTargets(l *clusterv1.LoadBalancer, active []string) {
 }
 
 // waitForNodeState waits until the Node's status annotation reports state s for l.
-func (h *hub) waitForNodeState(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
+func (h *hub) waitForNodeState(n *corev1.Node, l *clusterv1.LoadBalancer, s targetstate.State) {
 	h.t.Helper()
 	kubetest.WaitSlow(h.t, h.API, n, waitTimeout, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
-		if a := n.Annotations[lifecycle.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
+		if a := n.Annotations[targetstate.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
 			return fmt.Errorf("got annotation %q", a)
 		}
 		return nil

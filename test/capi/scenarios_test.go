@@ -15,7 +15,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
@@ -315,7 +315,7 @@ func (c *cluster) waitForFailover(v *trafficClient, machine string) {
 	if c.targetMode != manualTargets {
 		kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, waitTimeout, machine+" to be unhealthy", func(l *clusterv1.LoadBalancer) error {
 			for _, t := range l.Status.Targets {
-				if t.Name == machine && t.State == string(lifecycle.Unhealthy) {
+				if t.Name == machine && t.State == string(targetstate.Unhealthy) {
 					return nil
 				}
 			}
@@ -347,7 +347,7 @@ func remediateHealthyMachine(c *cluster, v *trafficClient) {
 	c.patch(m, `{"metadata":{"annotations":{"`+capiv1.RemediateMachineAnnotation+`":""}}}`)
 	if c.targetMode == withHooks {
 		poll.Every(c.t, 50*time.Millisecond, waitTimeout, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.checkDraining(ctx, m.Name) })
-		if has := c.machine(m.Name); !lifecycle.HasHook(has.Annotations, c.loadBalancer.Name) {
+		if has := c.machine(m.Name); !targetstate.HasHook(has.Annotations, c.loadBalancer.Name) {
 			c.t.Errorf("Machine %s has no deletion hook: %v, %v", m.Name, has.Annotations, conditionMessages(has.Status.Conditions))
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -24,7 +24,7 @@ func (c *cluster) waitForTargets(n int) {
 		var names []string
 		for _, m := range c.machines() {
 			names = append(names, m.Name)
-			if hooked := lifecycle.HasHook(m.Annotations, l.Name); hooked != (c.targetMode == withHooks) {
+			if hooked := targetstate.HasHook(m.Annotations, l.Name); hooked != (c.targetMode == withHooks) {
 				return fmt.Errorf("Machine %s: unexpected hook presence %t; annotations: %v", m.Name, hooked, m.Annotations)
 			}
 		}

@@ -19,7 +19,7 @@ const (
 )
 
 // TestCertManager gets certificates from Pebble through HTTP-01 challenges, for hosts that redirect
-// to HTTPS and restrict access. hack/neighbors/README.md describes which parts of cert-manager run.
+// to HTTPS and restrict access. hack/thirdparty/neighbors/README.md describes which parts of cert-manager run.
 func TestCertManager(t *testing.T) {
 	tenant := setupNeighbors(t)
 	root := tenant.startPebble()

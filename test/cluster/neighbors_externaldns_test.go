@@ -29,7 +29,7 @@ zone example.com { type primary; file "zone"; allow-update { key external-dns; }
 )
 
 // TestExternalDNS lets external-dns publish the addresses that Fairlead reports in a tenant cluster.
-// hack/neighbors/README.md describes which parts of external-dns run.
+// hack/thirdparty/neighbors/README.md describes which parts of external-dns run.
 func TestExternalDNS(t *testing.T) {
 	tenant := setupNeighbors(t)
 	tenant.startBIND()

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// TestOldestVersions follows the guides with the versions of hack/oldest.sh. Each cluster has one node.
+// TestOldestVersions follows the guides with the versions of hack/thirdparty/oldest.sh. Each cluster has one node.
 // The tests in test/schema check the admission rules, and that older versions are refused.
 func TestOldestVersions(t *testing.T) {
 	hub, tenant := setupWith(t, func() (c [2]*cluster.Cluster, err error) {

@@ -20,7 +20,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/client-go/tools/clientcmd"

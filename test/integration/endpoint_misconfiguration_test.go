@@ -19,7 +19,7 @@ import (
 func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	h.t.Helper()
 	name := fmt.Sprintf("%s_%ss.yaml", group, strings.ToLower(kind))
-	b, err := os.ReadFile(filepath.Join("..", "..", "internal", "capi", "endpoint", "testdata", "infraclusters", name))
+	b, err := os.ReadFile(filepath.Join("..", "..", "internal", "model", "capi", "endpoint", "testdata", "infraclusters", name))
 	if os.IsNotExist(err) {
 		return schemalessCRD(group, "v1beta1", kind)
 	}

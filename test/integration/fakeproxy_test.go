@@ -12,7 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -72,12 +72,12 @@ type hubObjects struct {
 // lists returns the lists by their key in status.appliedResourceVersions.
 func (o *hubObjects) lists() map[string]client.ObjectList {
 	return map[string]client.ObjectList{
-		ack.LoadBalancers: &o.balancers,
-		ack.TargetGroups:  &o.groups,
-		ack.Addresses:     &o.addresses,
-		ack.Classes:       &o.classes,
-		ack.Tenants:       &o.tenants,
-		ack.Routes:        &o.routes,
+		proxystate.LoadBalancers: &o.balancers,
+		proxystate.TargetGroups:  &o.groups,
+		proxystate.Addresses:     &o.addresses,
+		proxystate.Classes:       &o.classes,
+		proxystate.Tenants:       &o.tenants,
+		proxystate.Routes:        &o.routes,
 	}
 }
 

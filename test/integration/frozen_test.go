@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -79,7 +79,7 @@ func testFrozenPool(h *hub) {
 	both()
 	fresh := h.createLoadBalancer("new", 80)
 	h.waitFor(fresh, "AddressAllocated=False/HubChanged", "Ready=False/HubChanged")
-	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressAllocated); c.Message != ack.MessageFrozen {
+	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressAllocated); c.Message != proxystate.MessageFrozen {
 		h.t.Errorf("message %q", c.Message)
 	}
 	h.Delete(h.t, web)

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -98,7 +98,7 @@ func (m *managementFixture) testAgentCleanup(stop func()) {
 		m.t.Errorf("cleanup with a running agent = %+v, %+v; want it rejected", out, lines)
 	}
 	stop()
-	wantKeys := []string{lifecycle.StatusAnnotation, lifecycle.NameAnnotation}
+	wantKeys := []string{targetstate.StatusAnnotation, targetstate.NameAnnotation}
 	out, lines := runCleanup(cleanup.Options{DryRun: true})
 	if out.State != cleanup.Planned || len(lines) != 1 || lines[0].Name != "a3" || slices.ContainsFunc(wantKeys, func(k string) bool { return !slices.Contains(lines[0].RemovedKeys, k) }) {
 		m.t.Errorf("unexpected dry run result: %+v, %+v", out, lines)
@@ -111,7 +111,7 @@ func (m *managementFixture) testAgentCleanup(stop func()) {
 	if out.State != cleanup.Done || out.Message != done || len(lines) != 1 || lines[0].State != cleanup.Done {
 		m.t.Errorf("%+v, %+v", out, lines)
 	}
-	if has, err := m.hasHook(testCtx, a3); err != nil || has || a3.GetAnnotations()[lifecycle.StatusAnnotation] != "" || a3.GetLabels()[lifecycle.NameAnnotation] != "" {
+	if has, err := m.hasHook(testCtx, a3); err != nil || has || a3.GetAnnotations()[targetstate.StatusAnnotation] != "" || a3.GetLabels()[targetstate.NameAnnotation] != "" {
 		m.t.Errorf("leftover metadata: %v, %v (error: %v)", a3.GetAnnotations(), a3.GetLabels(), err)
 	}
 	if err := m.API.Get(testCtx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil || len(m.lb.Finalizers) > 0 || m.lb.Annotations[clusterv1.HubUIDAnnotation] != "" {

@@ -17,7 +17,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -46,7 +46,7 @@ func TestManagementCluster(t *testing.T) {
 	remote.createTenant()
 	here.Create(here.t, kubetest.Namespace(here.name))
 	c := here.newCluster("prod", nil)
-	c.SetAnnotations(map[string]string{lifecycle.NameAnnotation: "api"})
+	c.SetAnnotations(map[string]string{targetstate.NameAnnotation: "api"})
 	m := &managementFixture{remote: remote, targetFixture: &targetFixture{hub: here, proxy: remote.startFakeProxy("edge"), lb: &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: here.name, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -193,7 +193,7 @@ func (m *managementFixture) testHubOutage() {
 		MachineHooks: &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}, OnMaxWait: clusterv1.OnMaxWaitRelease},
 	}}
 	worker := m.newMachine("w1", "prod")
-	worker.SetLabels(map[string]string{lifecycle.ClusterNameLabel: "prod", "pool": "web"})
+	worker.SetLabels(map[string]string{targetstate.ClusterNameLabel: "prod", "pool": "web"})
 	m.Create(m.t, web, worker)
 	m.assignAddress(worker)
 	m.eventually("Machine w1 to be active", func(ctx ctx) error {
@@ -233,7 +233,7 @@ func (m *managementFixture) testHubOutage() {
 	m.Delete(m.t, worker)
 	held := func(ctx ctx) (bool, error) {
 		err := m.API.Get(ctx, client.ObjectKeyFromObject(worker), worker)
-		return lifecycle.HasHook(worker.GetAnnotations(), web.Name), err
+		return targetstate.HasHook(worker.GetAnnotations(), web.Name), err
 	}
 	eventually("the hook of Machine w1 to be removed", func(ctx ctx) error {
 		if has, err := held(ctx); err != nil || has {
@@ -313,7 +313,7 @@ func (m *managementFixture) testDeletion() {
 	last := m.newMachine("a3", "prod")
 	m.Delete(m.t, m.lb)
 	m.waitForHookRemoval(last)
-	if a := last.GetAnnotations(); a[lifecycle.StatusAnnotation] != "" || a[lifecycle.NameAnnotation] != "" {
+	if a := last.GetAnnotations(); a[targetstate.StatusAnnotation] != "" || a[targetstate.NameAnnotation] != "" {
 		m.t.Errorf("leftover annotations: %v", a)
 	}
 	m.eventually("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {

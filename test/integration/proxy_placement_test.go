@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
-	"fairlead.dev/fairlead/internal/placement"
+	"fairlead.dev/fairlead/internal/model/placement"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"

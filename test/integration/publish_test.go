@@ -8,7 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -81,7 +81,7 @@ func (f *targetFixture) newClusterLoadBalancer(id, cluster string, spec clusterv
 
 func (f *targetFixture) createCase(p publishCase) {
 	f.t.Helper()
-	named := map[string]string{lifecycle.NameAnnotation: p.id}
+	named := map[string]string{targetstate.NameAnnotation: p.id}
 	c := f.newCluster(p.id, p.endpoint)
 	spec := c.Object["spec"].(map[string]any)
 	kcp := newUnstructured("controlplane.cluster.x-k8s.io/v1beta2", "KubeadmControlPlane", f.name, p.id, map[string]any{"spec": map[string]any{}})

@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,7 +51,7 @@ func testTargetGroupNameConflict(f *targetFixture) {
 func testWithoutClusterName(f *targetFixture) {
 	f.update(f.lb, func(o client.Object) {
 		spec := &o.(*clusterv1.LoadBalancer).Spec
-		spec.ClusterName, spec.Selector = "", &metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ControlPlaneLabel: ""}}
+		spec.ClusterName, spec.Selector = "", &metav1.LabelSelector{MatchLabels: map[string]string{targetstate.ControlPlaneLabel: ""}}
 		spec.TargetKind = &clusterv1.KindReference{APIGroup: "cluster.x-k8s.io", Kind: "Machine"}
 	})
 	all := []*unstructured.Unstructured{f.createMachine("a1", "prod"), f.createMachine("a2", "prod")}

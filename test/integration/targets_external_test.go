@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -24,11 +24,11 @@ func (f *targetFixture) reportState(m *unstructured.Unstructured, wanted v1alpha
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
-		if got := lifecycle.DesiredStateIn(m.GetAnnotations(), "api"); got != wanted {
+		if got := targetstate.DesiredStateIn(m.GetAnnotations(), "api"); got != wanted {
 			return fmt.Errorf("got desired state %q", got)
 		}
 		annotations := m.GetAnnotations()
-		annotations[lifecycle.ObservedStatePrefix+"api"] = answer
+		annotations[targetstate.ObservedStatePrefix+"api"] = answer
 		m.SetAnnotations(annotations)
 		return f.API.Update(ctx, m)
 	})
@@ -42,7 +42,7 @@ func (f *targetFixture) waitForDesiredState(m *unstructured.Unstructured, wanted
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
-		if a := m.GetAnnotations(); lifecycle.DesiredStateIn(a, "api") != wanted || a[lifecycle.ObservedStatePrefix+"api"] != "" {
+		if a := m.GetAnnotations(); targetstate.DesiredStateIn(a, "api") != wanted || a[targetstate.ObservedStatePrefix+"api"] != "" {
 			return fmt.Errorf("%v", a)
 		}
 		return nil
@@ -100,7 +100,7 @@ func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	f.annotate(third, clusterv1.DisabledAnnotation, "")
 	f.reportState(third, v1alpha1.TargetDraining, "Gone")
 	f.waitForStates("a1=disabled", "a2=active")
-	f.annotate(third, lifecycle.ObservedStatePrefix+"api", "-")
+	f.annotate(third, targetstate.ObservedStatePrefix+"api", "-")
 	f.waitForStates("a1=disabling", "a2=active")
 	f.reportState(third, v1alpha1.TargetDraining, "Gone")
 	f.waitForStates("a1=disabled", "a2=active")
@@ -125,7 +125,7 @@ func testExternalBackend(h *hub, restart func(meanwhile func())) {
 
 	h.Delete(h.t, f.lb)
 	f.waitForHookRemoval(two)
-	f.waitForDesiredState(two, lifecycle.Absent)
+	f.waitForDesiredState(two, targetstate.Absent)
 	h.WaitDeleted(h.t, f.lb)
 	list := &v1alpha1.AddressList{}
 	if err := h.API.List(h.t.Context(), list); err != nil || slices.ContainsFunc(list.Items, func(a v1alpha1.Address) bool {

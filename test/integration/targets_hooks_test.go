@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -41,7 +41,7 @@ func testHookTypes(f *targetFixture) {
 			err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m)
 			var got []string
 			for key, value := range m.GetAnnotations() {
-				if value == lifecycle.HookValue {
+				if value == targetstate.HookValue {
 					when, _, _ := strings.Cut(key, "/")
 					got = append(got, when)
 				}

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,7 +51,7 @@ func testNodesWithServiceBackend(h *hub) {
 	f.waitForEndpointSlices("api", "10.0.1.1 serving terminating", "10.0.1.2 ready serving")
 	f.setDrainTimeout(time.Second)
 	f.waitForGroupTargets("s2=Serving")
-	f.waitForNodeStatus(two, h.name+"/api="+string(lifecycle.Active))
+	f.waitForNodeStatus(two, h.name+"/api="+string(targetstate.Active))
 	h.Delete(h.t, f.lb)
 	h.WaitDeleted(h.t, f.lb)
 	f.waitForNodeStatus(two, "")

@@ -9,7 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -69,7 +69,7 @@ func (f *targetFixture) waitForNodeStatus(n *corev1.Node, want string) {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(n), n); err != nil {
 			return err
 		}
-		if got := n.Annotations[lifecycle.StatusAnnotation]; got != want {
+		if got := n.Annotations[targetstate.StatusAnnotation]; got != want {
 			return fmt.Errorf("got %q", got)
 		}
 		return nil
@@ -85,7 +85,7 @@ func (f *targetFixture) waitForOpenConnections(name, state string) {
 			return err
 		}
 		for _, t := range f.lb.Status.Targets {
-			if t.Name == name && t.State == state && t.Reason == lifecycle.ReasonDraining && strings.Contains(t.Message, "open connections") {
+			if t.Name == name && t.State == state && t.Reason == targetstate.ReasonDraining && strings.Contains(t.Message, "open connections") {
 				return nil
 			}
 		}
@@ -116,7 +116,7 @@ func testNodeTargets(f *targetFixture) {
 
 	f.proxy.targetConns = map[string]int64{"n1": 1}
 	f.updateNode(n1, func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" })
-	f.waitForOpenConnections("n1", string(lifecycle.Disabling))
+	f.waitForOpenConnections("n1", string(targetstate.Disabling))
 	f.proxy.targetConns = nil
 	f.waitForStates("n1=disabled", "n2=active", "n3=active")
 	f.updateNode(n1, func(n *corev1.Node) { delete(n.Annotations, clusterv1.DisabledAnnotation) })
@@ -124,7 +124,7 @@ func testNodeTargets(f *targetFixture) {
 
 	f.proxy.targetConns = map[string]int64{"n1": 1}
 	f.updateNode(n1, func(n *corev1.Node) { delete(n.Labels, "role") })
-	f.waitForOpenConnections("n1", string(lifecycle.Removing))
+	f.waitForOpenConnections("n1", string(targetstate.Removing))
 	f.proxy.targetConns = nil
 	f.waitForStates("n2=active", "n3=active")
 	f.waitForGroupTargets("n2=Serving", "n3=Serving")
@@ -217,7 +217,7 @@ func testTargetKindSwitch(f *targetFixture) {
 	f.waitForHookRemoval(m)
 	f.waitForGroupTargets("turned-1=Serving")
 	f.eventually("the Machine's status annotation to be removed", func(ctx ctx) error {
-		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil || m.GetAnnotations()[lifecycle.StatusAnnotation] != "" {
+		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil || m.GetAnnotations()[targetstate.StatusAnnotation] != "" {
 			return errors.Join(err, fmt.Errorf("%v", m.GetAnnotations()))
 		}
 		return nil

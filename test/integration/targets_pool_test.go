@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
@@ -21,7 +21,7 @@ func testMachinePool(f *targetFixture) {
 	f.Create(f.t, f.lb)
 	create := func(name, pool string) *unstructured.Unstructured {
 		m := f.newMachine(name, "prod")
-		m.SetLabels(map[string]string{lifecycle.ClusterNameLabel: "prod", "cluster.x-k8s.io/pool-name": pool})
+		m.SetLabels(map[string]string{targetstate.ClusterNameLabel: "prod", "cluster.x-k8s.io/pool-name": pool})
 		f.Create(f.t, m)
 		f.assignAddress(m)
 		return m

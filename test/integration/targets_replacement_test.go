@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -21,8 +21,8 @@ func testLoadBalancerReplacement(f *targetFixture) {
 	next.ObjectMeta = metav1.ObjectMeta{Namespace: f.name, Name: "next"}
 	next.Status = clusterv1.LoadBalancerStatus{}
 	next.Spec.Selector = &metav1.LabelSelector{
-		MatchLabels:      map[string]string{lifecycle.ClusterNameLabel: "prod"},
-		MatchExpressions: []metav1.LabelSelectorRequirement{{Key: lifecycle.ControlPlaneLabel, Operator: metav1.LabelSelectorOpExists}},
+		MatchLabels:      map[string]string{targetstate.ClusterNameLabel: "prod"},
+		MatchExpressions: []metav1.LabelSelectorRequirement{{Key: targetstate.ControlPlaneLabel, Operator: metav1.LabelSelectorOpExists}},
 	}
 	f.Create(f.t, next)
 	f.lb = next
@@ -67,7 +67,7 @@ func testLoadBalancerReplacement(f *targetFixture) {
 
 	// A Machine that is deleted right after it got its hook drains without an address.
 	brief := f.newMachine("a4", "prod")
-	brief.SetAnnotations(map[string]string{lifecycle.HookKey(clusterv1.HookPreDrain, "next"): lifecycle.HookValue})
+	brief.SetAnnotations(map[string]string{targetstate.HookKey(clusterv1.HookPreDrain, "next"): targetstate.HookValue})
 	f.Create(f.t, brief)
 	f.Delete(f.t, brief)
 	f.waitForHookOwners(brief)
@@ -78,7 +78,7 @@ func (f *targetFixture) waitForMachineStatus(m *unstructured.Unstructured, want 
 	f.t.Helper()
 	f.eventually(fmt.Sprintf("Machine %s to have status annotation %s", m.GetName(), want), func(ctx ctx) error {
 		err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m)
-		if got := m.GetAnnotations()[lifecycle.StatusAnnotation]; err == nil && got != want {
+		if got := m.GetAnnotations()[targetstate.StatusAnnotation]; err == nil && got != want {
 			err = fmt.Errorf("got %s", got)
 		}
 		return err
@@ -95,7 +95,7 @@ func (f *targetFixture) waitForHookOwners(m *unstructured.Unstructured, want ...
 		}
 		var got []string
 		for _, name := range []string{"api", "next"} {
-			if lifecycle.HasHook(m.GetAnnotations(), name) {
+			if targetstate.HasHook(m.GetAnnotations(), name) {
 				got = append(got, name)
 			}
 		}

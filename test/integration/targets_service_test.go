@@ -10,7 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -24,7 +24,7 @@ import (
 func (h *hub) newFixtureForClass(class *v1alpha1.LoadBalancerClass, change ...func(*clusterv1.LoadBalancer)) *targetFixture {
 	h.t.Helper()
 	c := h.newCluster("prod", nil)
-	c.SetAnnotations(map[string]string{lifecycle.NameAnnotation: "api"})
+	c.SetAnnotations(map[string]string{targetstate.NameAnnotation: "api"})
 	f := &targetFixture{hub: h, lb: &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -54,7 +54,7 @@ func (f *targetFixture) waitForDraining(m *unstructured.Unstructured, want strin
 			return err
 		}
 		for _, t := range f.lb.Status.Targets {
-			if t.Name == m.GetName() && t.Reason == lifecycle.ReasonDraining && strings.Contains(t.Message, want) {
+			if t.Name == m.GetName() && t.Reason == targetstate.ReasonDraining && strings.Contains(t.Message, want) {
 				message = t.Message
 				return nil
 			}

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -122,7 +122,7 @@ func (h *hub) newMachineFixture(addresses string, change ...func(*clusterv1.Load
 	pool.Spec.AllowedConsumers = &v1alpha1.AllowedConsumers{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"kubernetes.io/metadata.name": h.name}}}
 	h.Create(h.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, pool, h.newClass())
 	c := h.newCluster("prod", nil)
-	c.SetAnnotations(map[string]string{lifecycle.NameAnnotation: "api"})
+	c.SetAnnotations(map[string]string{targetstate.NameAnnotation: "api"})
 	f := &targetFixture{hub: h, proxy: h.startFakeProxy("edge"), lb: &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -155,7 +155,7 @@ func (f *targetFixture) newMachine(name, cluster string) *unstructured.Unstructu
 		"clusterName": cluster, "bootstrap": map[string]any{"dataSecretName": "none"},
 		"infrastructureRef": map[string]any{"apiGroup": "infrastructure.cluster.x-k8s.io", "kind": "DevMachine", "name": name},
 	}})
-	m.SetLabels(map[string]string{lifecycle.ClusterNameLabel: cluster, lifecycle.ControlPlaneLabel: ""})
+	m.SetLabels(map[string]string{targetstate.ClusterNameLabel: cluster, targetstate.ControlPlaneLabel: ""})
 	m.SetFinalizers([]string{machineFinalizer})
 	return m
 }
@@ -198,7 +198,7 @@ func (f *targetFixture) checkStates(ctx ctx, want ...string) error {
 	var got, active []string
 	for _, t := range f.lb.Status.Targets {
 		got = append(got, t.Name+"="+t.State)
-		if t.State == string(lifecycle.Active) {
+		if t.State == string(targetstate.Active) {
 			active = append(active, t.Name)
 		}
 	}
@@ -243,7 +243,7 @@ func (f *targetFixture) waitForGroupTargets(want ...string) {
 
 func (f *targetFixture) hasHook(ctx ctx, m *unstructured.Unstructured) (bool, error) {
 	err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m)
-	return lifecycle.HasHook(m.GetAnnotations(), f.lb.Name), err
+	return targetstate.HasHook(m.GetAnnotations(), f.lb.Name), err
 }
 
 func (f *targetFixture) waitForHookRemoval(m *unstructured.Unstructured) {
@@ -272,13 +272,13 @@ func (f *targetFixture) waitForDeletionBlocked(m *unstructured.Unstructured) {
 			return err
 		}
 		for _, t := range f.lb.Status.Targets {
-			if t.Name == m.GetName() && t.Reason == lifecycle.ReasonDraining && strings.Contains(t.Message, "open connections") {
+			if t.Name == m.GetName() && t.Reason == targetstate.ReasonDraining && strings.Contains(t.Message, "open connections") {
 				return nil
 			}
 		}
 		return fmt.Errorf("%+v", f.lb.Status.Targets)
 	})
-	if still, err := f.hasHook(f.t.Context(), m); err != nil || !still || m.GetAnnotations()[lifecycle.StatusAnnotation] != string(lifecycle.Removing) {
+	if still, err := f.hasHook(f.t.Context(), m); err != nil || !still || m.GetAnnotations()[targetstate.StatusAnnotation] != string(targetstate.Removing) {
 		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
 }
@@ -317,11 +317,11 @@ func testRollout(f *targetFixture, restart func(meanwhile func())) {
 	old := []*unstructured.Unstructured{one, f.createMachine("a2", "prod"), f.createMachine("a3", "prod")}
 	f.waitForStates("a1=active", "a2=active", "a3=active")
 	f.waitForConditions("Programmed=True", "Degraded=False")
-	if f.lb.Status.TargetKind != "Machine.cluster.x-k8s.io" || !strings.Contains(f.lb.Status.TargetSelector, lifecycle.NameLabel+"=api") {
+	if f.lb.Status.TargetKind != "Machine.cluster.x-k8s.io" || !strings.Contains(f.lb.Status.TargetSelector, targetstate.NameLabel+"=api") {
 		f.t.Errorf("unexpected targetKind %s or targetSelector %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
 	}
 	for i, m := range old {
-		if still, err := f.hasHook(f.t.Context(), m); err != nil || !still || m.GetLabels()[lifecycle.NameLabel] != "api" {
+		if still, err := f.hasHook(f.t.Context(), m); err != nil || !still || m.GetLabels()[targetstate.NameLabel] != "api" {
 			f.t.Errorf("Machine %s: %v, %v, %v", m.GetName(), m.GetLabels(), m.GetAnnotations(), err)
 		}
 		name := fmt.Sprintf("b%d", i+1)
@@ -347,7 +347,7 @@ func testRollout(f *targetFixture, restart func(meanwhile func())) {
 		f.proxy.targetConns = nil
 		f.waitForHookRemoval(m)
 		have, err := f.groupTargets(f.t.Context())
-		if err != nil || have[m.GetName()].State != v1alpha1.TargetDraining || m.GetAnnotations()[lifecycle.StatusAnnotation] != string(lifecycle.Removed) {
+		if err != nil || have[m.GetName()].State != v1alpha1.TargetDraining || m.GetAnnotations()[targetstate.StatusAnnotation] != string(targetstate.Removed) {
 			f.t.Errorf("Machine %s has target %+v and annotations %v, want Draining and removed (error: %v)", m.GetName(), have[m.GetName()], m.GetAnnotations(), err)
 		}
 		f.finalize(m)
@@ -428,7 +428,7 @@ func testLoadBalancerDeletion(f *targetFixture) {
 		return nil
 	})
 	f.waitForHookRemoval(other)
-	if a := other.GetAnnotations(); a[lifecycle.StatusAnnotation] != "" || a[lifecycle.NameAnnotation] != "" {
+	if a := other.GetAnnotations(); a[targetstate.StatusAnnotation] != "" || a[targetstate.NameAnnotation] != "" {
 		f.t.Errorf("leftover annotations: %v", a)
 	}
 }
@@ -439,7 +439,7 @@ func testHookRemovedManually(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.createMachine("a2", "prod")
 	f.waitForStates("a1=active", "a2=active")
-	key := lifecycle.HookKey(clusterv1.HookPreDrain, "api")
+	key := targetstate.HookKey(clusterv1.HookPreDrain, "api")
 	strip := func() { f.annotate(m, key, "-") }
 	strip()
 	f.eventually("the hook to be back", func(ctx ctx) error {
@@ -482,7 +482,7 @@ func testMachineSelectors(f *targetFixture) {
 			spec.TargetKind = &clusterv1.KindReference{APIGroup: "cluster.x-k8s.io", Kind: "Machine"}
 		})
 	}
-	everything := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: lifecycle.ClusterNameLabel, Operator: metav1.LabelSelectorOpExists}}}
+	everything := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: targetstate.ClusterNameLabel, Operator: metav1.LabelSelectorOpExists}}}
 	setSelector(everything, "prod")
 	f.waitForSynced("False/MachineClusterMismatch")
 	f.waitForStates("a1=active", "a2=active", "a3=active")
@@ -496,7 +496,7 @@ func testMachineSelectors(f *targetFixture) {
 	f.waitForGroupTargets("a1=Serving", "a3=Serving")
 	leaves(third)
 	f.waitForGroupTargets("a1=Serving")
-	setSelector(&metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ClusterNameLabel: "nonexistent"}}, "")
+	setSelector(&metav1.LabelSelector{MatchLabels: map[string]string{targetstate.ClusterNameLabel: "nonexistent"}}, "")
 	f.waitForSynced("False/ClusterNotFound")
 	f.waitForGroupTargets("a1=Serving")
 	setSelector(&metav1.LabelSelector{MatchLabels: map[string]string{"app": "nothing"}}, "prod")

@@ -9,7 +9,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -51,7 +52,7 @@ func testTunnelStatus(h *hub) {
 	entry := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "tunnel-entry-" + h.name}}
 	h.waitFor(entry, "Ready=True", "Degraded=False")
 
-	group := h.newTargetGroup(tunnel.Alias(policy.AliasBlock(tenant), tunnel.FirstTargetIndex).String())
+	group := h.newTargetGroup(tunneladdr.Alias(tenancy.AliasBlock(tenant), tunneladdr.FirstTargetIndex).String())
 	h.Create(h.t, group)
 	web := h.createLoadBalancer("web", 80)
 	h.waitFor(web, "Degraded=True/TunnelDown")

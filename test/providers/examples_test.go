@@ -17,7 +17,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -39,7 +39,7 @@ func testExamples(t *testing.T, h *hub, cloud string) {
 	f := &fooFixture{hub: h, t: t, control: cloud}
 	f.set(balancer.Settings{ApplyDelay: "0s"})
 	h.installCRD(t, kubetest.ClusterAPICRD(t, "kubeadmcontrolplanes"))
-	h.installCRD(t, kubetest.Parse(t, readFile(t, "../../internal/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
+	h.installCRD(t, kubetest.Parse(t, readFile(t, "../../internal/model/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
 	h.startSecondProvider(t, "OtherLoadBalancer")
 	for _, n := range []byte{240, 241} {
 		defer serveAt(t, netip.AddrPortFrom(h.Address(n), 6443)).Close()
@@ -96,7 +96,7 @@ func (h *hub) createAnnotatedCluster(t *testing.T, namespace string) *unstructur
 	t.Helper()
 	cluster := newCluster(namespace)
 	cluster.SetName("my-cluster")
-	cluster.SetAnnotations(map[string]string{lifecycle.NameAnnotation: exampleName})
+	cluster.SetAnnotations(map[string]string{targetstate.NameAnnotation: exampleName})
 	kubetest.Must(t, unstructured.SetNestedField(cluster.Object, "KubeadmControlPlane", "spec", "controlPlaneRef", "kind"))
 	h.Ensure(t, kubetest.Namespace(namespace), cluster)
 	return cluster
@@ -159,8 +159,8 @@ func (h *hub) waitForActive(t *testing.T, l *clusterv1.LoadBalancer, machines ..
 	for _, m := range machines {
 		names = append(names, m.GetName())
 		kubetest.Wait(t, h.API, m, "to be labeled and active", func(m *unstructured.Unstructured) error {
-			if m.GetLabels()[lifecycle.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
-				m.GetAnnotations()[lifecycle.NameAnnotation] != l.Name || m.GetAnnotations()[lifecycle.StatusAnnotation] != "active" {
+			if m.GetLabels()[targetstate.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
+				m.GetAnnotations()[targetstate.NameAnnotation] != l.Name || m.GetAnnotations()[targetstate.StatusAnnotation] != "active" {
 				return fmt.Errorf("got labels %v, annotations %v", m.GetLabels(), m.GetAnnotations())
 			}
 			return nil
@@ -304,7 +304,7 @@ func testMachineLifecycle(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machi
 	waitForState := func(m *unstructured.Unstructured, state string) {
 		t.Helper()
 		kubetest.Wait(t, h.API, m, state, func(m *unstructured.Unstructured) error {
-			if m.GetAnnotations()[lifecycle.StatusAnnotation] != state {
+			if m.GetAnnotations()[targetstate.StatusAnnotation] != state {
 				return fmt.Errorf("got %v", m.GetAnnotations())
 			}
 			return nil
@@ -323,13 +323,13 @@ func testMachineLifecycle(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machi
 	h.waitForActive(t, l, b)
 	annotate(func(all map[string]string) { delete(all, clusterv1.DisabledAnnotation) })
 	h.waitForActive(t, l, a, b)
-	if !lifecycle.HasHook(b.GetAnnotations(), l.Name) {
+	if !targetstate.HasHook(b.GetAnnotations(), l.Name) {
 		t.Errorf("Machine has no deletion hook; annotations: %v", b.GetAnnotations())
 	}
 	h.Delete(t, b)
 	waitForState(b, "removed")
 	kubetest.Wait(t, h.API, b, "to have no deletion hook", func(m *unstructured.Unstructured) error {
-		if lifecycle.HasHook(m.GetAnnotations(), l.Name) {
+		if targetstate.HasHook(m.GetAnnotations(), l.Name) {
 			return fmt.Errorf("got %v", m.GetAnnotations())
 		}
 		return nil

@@ -15,7 +15,7 @@ import (
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
 	"fairlead.dev/fairlead/examples/foo-provider/foo"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -35,7 +35,7 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 	m.SetKind("Machine")
 	m.SetNamespace(namespace)
 	m.SetName(name)
-	m.SetLabels(map[string]string{clusterv1.ClusterNameLabel: cluster, lifecycle.ControlPlaneLabel: ""})
+	m.SetLabels(map[string]string{clusterv1.ClusterNameLabel: cluster, targetstate.ControlPlaneLabel: ""})
 	m.SetFinalizers([]string{"machine.cluster.x-k8s.io"})
 	h.Create(t, m)
 	poll.Eventually(t, waitTimeout, "Machine "+name+" to have an address", func(ctx context.Context) error {
@@ -103,7 +103,7 @@ func testMachineHooks(t *testing.T, h *hub, control string, controller *testkit.
 	killAndRestart(t, controller)
 	hooked := func(m *unstructured.Unstructured) (bool, error) {
 		err := h.API.Get(t.Context(), client.ObjectKeyFromObject(m), m)
-		return lifecycle.HasHook(m.GetAnnotations(), name), err
+		return targetstate.HasHook(m.GetAnnotations(), name), err
 	}
 	if has, err := hooked(deleted); err != nil || !has {
 		t.Errorf("draining Machine has hook = %t, %v; want true", has, err)

@@ -11,8 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	authenticationv1 "k8s.io/api/authentication/v1"

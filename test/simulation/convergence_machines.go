@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // unfinishedMachines returns the reason why the Machines have not converged, or "" if they have.
@@ -16,7 +16,7 @@ func (w *World) unfinishedMachines(live int) string {
 		}
 		for _, name := range controlNames {
 			l, _ := w.server.objects[loadBalancers][controlKey(name)].(*clusterv1.LoadBalancer)
-			state, hooked := lifecycle.StateIn(m.GetAnnotations(), name), lifecycle.HasHook(m.GetAnnotations(), name)
+			state, hooked := targetstate.StateIn(m.GetAnnotations(), name), targetstate.HasHook(m.GetAnnotations(), name)
 			wanted := l != nil && m.GetLabels()[poolLabel] != ""
 			switch {
 			case !wanted && hooked:
@@ -26,12 +26,12 @@ func (w *World) unfinishedMachines(live int) string {
 			case wanted && w.hasServingTarget(name, string(m.GetUID())) && hooked != (machines.HookType(l) != clusterv1.HookNone):
 				return fmt.Sprintf("Machine %s serves %s with hook present=%v, want the opposite", m.GetName(), name, hooked)
 			case wanted && live > 0 && !disabled(m) && programmed(l) && w.fails(m, l):
-				if state == lifecycle.Active {
+				if state == targetstate.Active {
 					return fmt.Sprintf("Machine %s fails its health check, but is active for %s", m.GetName(), name)
 				}
-			case wanted && live > 0 && !w.onlyUpdating(m) && !disabled(m) && programmed(l) && state != lifecycle.Active:
+			case wanted && live > 0 && !w.onlyUpdating(m) && !disabled(m) && programmed(l) && state != targetstate.Active:
 				return fmt.Sprintf("Machine %s has state %q for %s, want active", m.GetName(), state, name)
-			case wanted && live > 0 && disabled(m) && state != lifecycle.Disabled:
+			case wanted && live > 0 && disabled(m) && state != targetstate.Disabled:
 				return fmt.Sprintf("Machine %s has state %q for %s, want disabled", m.GetName(), state, name)
 			}
 		}

@@ -8,9 +8,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -27,7 +27,7 @@ func (w *World) observe(k kind, old, now client.Object) {
 	switch k {
 	case leases:
 		if l, ok := now.(*coordinationv1.Lease); ok {
-			if last, ok := w.renewed[l.Name]; !ok || time.Since(last) >= ack.LeaseTimeout {
+			if last, ok := w.renewed[l.Name]; !ok || time.Since(last) >= proxystate.LeaseTimeout {
 				w.returned[l.Name] = versionOf(l)
 			}
 			w.renewed[l.Name] = time.Now()
@@ -114,7 +114,7 @@ func (w *World) checkProgrammed(l *clusterv1.LoadBalancer) {
 // observed that event.
 func (w *World) mustAcknowledge(h *host) bool {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
-	if !h.up || h.fenced || h.duplicated || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.LeaseTimeout {
+	if !h.up || h.fenced || h.duplicated || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= proxystate.LeaseTimeout {
 		return false
 	}
 	px := o.(*v1alpha1.Proxy)

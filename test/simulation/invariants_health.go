@@ -6,10 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -70,8 +70,8 @@ func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, b
 			serves[t.UID] = true
 			// Count only proxies that have applied the latest TargetGroup. The manager is less strict, so
 			// a target that is healthy here is also healthy for the manager.
-			observation := lifecycle.Observe(lifecycle.TargetQuery{Removal: ack.Removal{
-				Namespace: g.Namespace, GroupUID: string(g.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: ack.Version(max(0, versionOf(g))),
+			observation := targetstate.Observe(targetstate.TargetQuery{Removal: proxystate.Removal{
+				Namespace: g.Namespace, GroupUID: string(g.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: proxystate.Version(max(0, versionOf(g))),
 			}}, proxies)
 			s.healthy[t.UID] = observation.Healthy > 0 && observation.Unhealthy == 0
 			s.unhealthy[t.UID] = observation.Live > 0 && observation.Unhealthy == observation.Live
@@ -90,7 +90,7 @@ func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, b
 	for _, o := range w.machines() {
 		uid := string(o.GetUID())
 		since, known := w.removals[o.GetUID()]
-		if s.healthy[uid] && replacementPending && !other && o.GetDeletionTimestamp() != nil && !disabled(o) && o.GetLabels()[poolLabel] != "" && known && time.Since(since.requested) < machines.HookPolicy(lifecycle.Machines, l).MaxWait/2 {
+		if s.healthy[uid] && replacementPending && !other && o.GetDeletionTimestamp() != nil && !disabled(o) && o.GetLabels()[poolLabel] != "" && known && time.Since(since.requested) < machines.HookPolicy(targetstate.Machines, l).MaxWait/2 {
 			s.lastActive[uid] = true
 		}
 	}
@@ -104,16 +104,16 @@ func (d *reconcileSnapshot) mayServe(t v1alpha1.Target) bool {
 
 // checkState verifies that a Machine's new state agrees with the health that proxies report. It
 // returns true on a violation.
-func (w *World) checkState(m *unstructured.Unstructured, name string, was, state lifecycle.State) bool {
+func (w *World) checkState(m *unstructured.Unstructured, name string, was, state targetstate.State) bool {
 	uid := string(m.GetUID())
-	if was == state || !slices.Contains([]lifecycle.State{lifecycle.Active, lifecycle.Unhealthy}, state) {
+	if was == state || !slices.Contains([]targetstate.State{targetstate.Active, targetstate.Unhealthy}, state) {
 		return false
 	}
 	now := w.healthView(w.origin.m, name, w.origin.lb, nil)
 	switch {
-	case state == lifecycle.Active && w.origin.unhealthy[uid] && now.unhealthy[uid]:
+	case state == targetstate.Active && w.origin.unhealthy[uid] && now.unhealthy[uid]:
 		w.failf("Machine %s is marked active for %s, but all live proxies report it unhealthy", m.GetName(), name)
-	case state == lifecycle.Unhealthy && w.origin.healthy[uid] && now.healthy[uid]:
+	case state == targetstate.Unhealthy && w.origin.healthy[uid] && now.healthy[uid]:
 		w.failf("Machine %s is marked unhealthy for %s, but proxies report it healthy", m.GetName(), name)
 	}
 	return w.result.Violation != ""

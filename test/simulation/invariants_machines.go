@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -85,9 +85,9 @@ func (w *World) checkMachine(old, now client.Object) {
 	}
 	for _, name := range controlNames {
 		p := pair{name, uid}
-		had, has := lifecycle.HasHook(before.GetAnnotations(), name), lifecycle.HasHook(next.GetAnnotations(), name)
-		was, state := lifecycle.StateIn(before.GetAnnotations(), name), lifecycle.StateIn(next.GetAnnotations(), name)
-		out := state == lifecycle.Removed || state == lifecycle.Disabled
+		had, has := targetstate.HasHook(before.GetAnnotations(), name), targetstate.HasHook(next.GetAnnotations(), name)
+		was, state := targetstate.StateIn(before.GetAnnotations(), name), targetstate.StateIn(next.GetAnnotations(), name)
+		out := state == targetstate.Removed || state == targetstate.Disabled
 		switch {
 		case has && !out:
 			delete(w.unhooked, p)
@@ -143,7 +143,7 @@ func (w *World) mayForceUnhook(m *unstructured.Unstructured, name string) bool {
 	if deleting && conditionOf(m, "HealthCheckSucceeded") == "False" && !w.healthyThroughout(string(m.GetUID())) {
 		return true
 	}
-	shared := machines.HookPolicy(lifecycle.Machines, l)
+	shared := machines.HookPolicy(targetstate.Machines, l)
 	since, known := w.removals[m.GetUID()]
 	return known && time.Since(since.requested) >= shared.MaxWait && (shared.ReleaseOnMaxWait || m.GetLabels()[poolLabel] == "") && !w.hasServingTarget(name, string(m.GetUID()))
 }
@@ -238,7 +238,7 @@ func (w *World) checkMachineTraffic() {
 		}
 		for _, o := range w.server.objects[machineKind] {
 			p := pair{name, string(o.GetUID())}
-			if w.unhooked[p] || lifecycle.HasHook(o.GetAnnotations(), name) {
+			if w.unhooked[p] || targetstate.HasHook(o.GetAnnotations(), name) {
 				continue
 			}
 			for _, h := range w.hosts {

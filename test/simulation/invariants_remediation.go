@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // targetRef identifies a target by its index in one version of its TargetGroup.
@@ -43,8 +43,8 @@ func (m *manager) seesHealthy(x targetRef) bool {
 		return false
 	}
 	t := &x.group.Spec.Targets[x.at]
-	return lifecycle.Observe(lifecycle.TargetQuery{Removal: ack.Removal{
-		Namespace: x.group.Namespace, GroupUID: string(x.group.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: ack.Version(versionOf(x.group)),
+	return targetstate.Observe(targetstate.TargetQuery{Removal: proxystate.Removal{
+		Namespace: x.group.Namespace, GroupUID: string(x.group.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: proxystate.Version(versionOf(x.group)),
 	}}, all).Healthy > 0
 }
 

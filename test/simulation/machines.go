@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -89,7 +89,7 @@ func (w *World) addMachine(limit int) {
 		if w.server.objects[machineKind][types.NamespacedName{Namespace: operatorName, Name: name}] != nil {
 			continue
 		}
-		o := newObject(machineGVK, name, map[string]string{lifecycle.ClusterNameLabel: clusterName, poolLabel: "api"})
+		o := newObject(machineGVK, name, map[string]string{targetstate.ClusterNameLabel: clusterName, poolLabel: "api"})
 		if w.n(3) > 0 {
 			w.assignAddress(o)
 		}
@@ -140,7 +140,7 @@ func conditionOf(o *unstructured.Unstructured, kind string) string {
 // controlPlaneSpec returns a random spec for a LoadBalancer that selects Machines.
 func (w *World) controlPlaneSpec(name string) clusterv1.LoadBalancerSpec {
 	s := w.spec()
-	s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ClusterNameLabel: clusterName, poolLabel: "api"}}
+	s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{targetstate.ClusterNameLabel: clusterName, poolLabel: "api"}}
 	s.Ports = []clusterv1.Port{{Name: "api", Protocol: clusterv1.ProtocolTCP, Port: 6443, TargetPort: 6443}}
 	s.MachineHooks = &clusterv1.MachineHooks{Type: w.hookTypes[name], MaxWait: &metav1.Duration{Duration: maxWaits[w.n(len(maxWaits))]}}
 	if w.n(2) == 0 {

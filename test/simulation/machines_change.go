@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
@@ -31,7 +31,7 @@ func (w *World) resetMachineState(next *server) {
 			w.down[a] = true // The backup contains the Machine, but its host has since been destroyed.
 		}
 		for _, name := range controlNames {
-			if p := (pair{name, string(m.GetUID())}); !lifecycle.HasHook(m.GetAnnotations(), name) {
+			if p := (pair{name, string(m.GetUID())}); !targetstate.HasHook(m.GetAnnotations(), name) {
 				w.unhooked[p] = true // The backup has no deletion hook on this Machine, so do not require one yet.
 			}
 		}

@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -101,7 +101,7 @@ func (w *World) flapMachines() {
 		name := controlNames[w.n(len(controlNames))]
 		is := disabled(m)
 		switch {
-		case is && lifecycle.StateIn(m.GetAnnotations(), name) == lifecycle.Disabled, !is && w.hasStaleReport(name, string(m.GetUID())), !is && w.n(100) == 0:
+		case is && targetstate.StateIn(m.GetAnnotations(), name) == targetstate.Disabled, !is && w.hasStaleReport(name, string(m.GetUID())), !is && w.n(100) == 0:
 			w.editAsOperator(m, toggleAnnotation(clusterv1.DisabledAnnotation))
 			w.trace("operator sets Machine %s disabled=%v", m.GetName(), !is)
 			return

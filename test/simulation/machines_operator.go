@@ -6,7 +6,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
@@ -114,7 +114,7 @@ func (w *World) injectMachineFault(m *unstructured.Unstructured) {
 		w.editAsOperator(m, func(o *unstructured.Unstructured) {
 			a := maps.Clone(o.GetAnnotations())
 			for key, value := range a {
-				if value == lifecycle.HookValue {
+				if value == targetstate.HookValue {
 					delete(a, key)
 				}
 			}

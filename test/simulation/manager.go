@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
@@ -22,6 +20,8 @@ import (
 	"fairlead.dev/fairlead/internal/manager/recovery/adoption"
 	"fairlead.dev/fairlead/internal/manager/recovery/epoch"
 	"fairlead.dev/fairlead/internal/manager/recovery/leaserefresh"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -125,12 +125,12 @@ func newManager(w *World, name string) *manager {
 }
 
 // addressesApplied reports whether all proxies of a pool have applied Addresses up to resource version v.
-func (m *manager) addressesApplied(pool string, v ack.Version) bool {
+func (m *manager) addressesApplied(pool string, v proxystate.Version) bool {
 	if m.w.hasBug(PortReusedEarly) {
 		return true
 	}
 	for _, p := range m.tracker.Pool(pool) {
-		if !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < v) {
+		if !p.OutOfService && (!p.Reported || p.Applied[proxystate.Addresses] < v) {
 			return false
 		}
 	}
@@ -145,9 +145,9 @@ func (m *manager) recordRollback(what, before, now string) {
 	}
 }
 
-func (m *manager) outOfSync() *ack.Blockers {
+func (m *manager) outOfSync() *proxystate.Blockers {
 	if m.w.hasBug(AllocateWhileFrozen) {
-		return &ack.Blockers{}
+		return &proxystate.Blockers{}
 	}
 	return m.tracker.OutOfSync()
 }

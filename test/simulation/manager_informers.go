@@ -4,8 +4,8 @@ import (
 	"context"
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -126,7 +126,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 		case *v1alpha1.Proxy:
 			m.tracker.SetProxy(m.withBugs(o))
 			m.proxyView.known[o.Name] = true
-			m.proxyView.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.AppliedResourceVersions[ack.Addresses] == ""
+			m.proxyView.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.AppliedResourceVersions[proxystate.Addresses] == ""
 			m.proxyView.serving[o.Name] = o.Status.Phase == v1alpha1.ProxyServing
 		case *coordinationv1.Lease:
 			switch {

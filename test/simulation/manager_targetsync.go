@@ -10,10 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterendpoint"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/targetsync"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
@@ -35,11 +35,11 @@ func (m *manager) setUpTargetSync(cached client.Client, live client.Reader) {
 		Clusters:     clusterendpoint.New(clusterendpoint.Options{Logger: quiet, Client: cached, Reader: live, Mapper: served}),
 		ProxyTracker: m.tracker, Backends: m.lbs.Backends, Versions: m.versions, Now: time.Now,
 	})
-	m.targetSync.SetWatched(rules.Machines, machineGVK)
+	m.targetSync.SetWatched(targetstate.Machines, machineGVK)
 }
 
 // proxiesFor returns the proxies that may send traffic to a TargetGroup's targets.
-func (m *manager) proxiesFor(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
+func (m *manager) proxiesFor(ctx context.Context, g *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error) {
 	all, err := m.groups.Proxies(ctx, g)
 	if m.w.hasBug(OneProxyConfirms) && len(all) > 1 {
 		all = all[:1]
@@ -47,7 +47,7 @@ func (m *manager) proxiesFor(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 	if m.w.hasBug(StaleReportAccepted) {
 		for i, p := range all {
 			forged := *p
-			forged.Applied = forged.Applied.Max(ack.Vector{ack.TargetGroups: math.MaxInt64})
+			forged.Applied = forged.Applied.Max(proxystate.Vector{proxystate.TargetGroups: math.MaxInt64})
 			all[i] = &forged
 		}
 	}
@@ -60,7 +60,7 @@ func (m *manager) proxiesFor(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 }
 
 // forgetOpen returns a copy of p that reports the namespace's draining targets as gone.
-func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
+func forgetOpen(p *proxystate.Proxy, namespace string) *proxystate.Proxy {
 	r := p.Reports[namespace]
 	if r == nil {
 		return p
@@ -199,7 +199,7 @@ func kindOfUnstructured(o *unstructured.Unstructured) kind {
 // ownerOf returns the name of the LoadBalancer that g belongs to if g was generated from Machines,
 // and "" otherwise.
 func ownerOf(g *v1alpha1.TargetGroup) string {
-	if g.Labels[v1alpha1.LabelGeneratedFrom] != string(rules.Machines) {
+	if g.Labels[v1alpha1.LabelGeneratedFrom] != string(targetstate.Machines) {
 		return ""
 	}
 	return g.Labels[v1alpha1.LabelLoadBalancerName]

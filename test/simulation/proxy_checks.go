@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // poolOf returns a frontend's target pool and group, or nil if it has none.

@@ -8,9 +8,9 @@ import (
 	"os"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
-	"fairlead.dev/fairlead/internal/translate"
 )
 
 const stateDir = "state"

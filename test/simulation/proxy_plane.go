@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/apimachinery/pkg/types"
 )
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
@@ -93,7 +94,7 @@ func fragments(packet []byte) [][]byte {
 }
 
 func ipv6(a netip.AddrPort) netip.AddrPort {
-	return netip.AddrPortFrom(tunnel.IPv6(a.Addr()), a.Port())
+	return netip.AddrPortFrom(tunneladdr.IPv6(a.Addr()), a.Port())
 }
 
 func localAddress(conn net.Conn) netip.AddrPort {
@@ -126,7 +127,7 @@ func startRogue(t *testing.T, host, proxy *netns.Namespace, config tunnel.Connec
 		from := netip.AddrPortFrom(ping.Address(config.Block, 0, 0), ping.Port)
 		greeting := ping.Reply{State: ping.Serving, Unsolicited: true}
 		r.Outbound <- udp(from, netip.AddrPortFrom(target.Address, ping.Port), string(greeting.Encode()))
-		r.flow = dialUDP(t, proxy, netip.AddrPortFrom(tunnel.Alias(config.Block, 9), 53))
+		r.flow = dialUDP(t, proxy, netip.AddrPortFrom(tunneladdr.Alias(config.Block, 9), 53))
 		return r.sync(time.Second)
 	})
 	return r
@@ -146,7 +147,7 @@ func (r *rogue) answer(ctx context.Context) {
 		datagram := header.UDP(ip.Payload())
 		from := netip.AddrPortFrom(netip.AddrFrom4(ip.SourceAddress().As4()), datagram.SourcePort())
 		to := netip.AddrPortFrom(netip.AddrFrom4(ip.DestinationAddress().As4()), datagram.DestinationPort())
-		if tunnel.LaneOf(to.Addr()) != 0 {
+		if tunneladdr.LaneOf(to.Addr()) != 0 {
 			continue
 		}
 
@@ -220,7 +221,7 @@ func (f attacks) rawPackets(t *testing.T) {
 		kill(t, c.Process)
 	}
 	config := state.Config(0)
-	config.Proxies[0].Endpoint = fmt.Sprint("10.1.0.11:", tunnel.Port) // The entry address would not survive the flush.
+	config.Proxies[0].Endpoint = fmt.Sprint("10.1.0.11:", tunneladdr.Port) // The entry address would not survive the flush.
 	r := startRogue(t, f.hostile.Connectors[0].Host, host, config)
 	shell(t, host, observer)
 	expect := func(name string, want outcome, packets ...[]byte) {
@@ -244,7 +245,7 @@ func (f attacks) rawPackets(t *testing.T) {
 	expect("ControlPortUnreachable", admitted, ownError(3, 3))
 
 	expect("SYNToProxy", droppedByRules, tcp(own, proxy, header.TCPFlagSyn))
-	expect("SYNToSecondLane", droppedByRules, tcp(own, at(tunnel.OnLane(proxy.Addr(), 1), 2222), header.TCPFlagSyn))
+	expect("SYNToSecondLane", droppedByRules, tcp(own, at(tunneladdr.OnLane(proxy.Addr(), 1), 2222), header.TCPFlagSyn))
 	expect("SYNToHost", droppedByRules, tcp(own, daemon, header.TCPFlagSyn))
 	expect("SYNToHubNetwork", droppedByRules, tcp(own, parse("10.2.0.50:8080"), header.TCPFlagSyn))
 	expect("SYNToLoopback", droppedByRules, tcp(own, f.Hub.APIServerAddress(), header.TCPFlagSyn))
@@ -266,8 +267,8 @@ func (f attacks) rawPackets(t *testing.T) {
 	var forged [][]byte
 	for _, to := range []netip.AddrPort{victim, ipv6(victim)} {
 		from := localAddress(dialUDP(t, host, to))
-		for lane := range tunnel.Lanes {
-			quoted := at(tunnel.OnLane(from.Addr(), lane), from.Port())
+		for lane := range tunneladdr.Lanes {
+			quoted := at(tunneladdr.OnLane(from.Addr(), lane), from.Port())
 			if to.Addr().Is4() {
 				forged = append(forged, icmp(own.Addr(), quoted.Addr(), 3, 3, udp(quoted, to, "")))
 			} else {
@@ -278,7 +279,7 @@ func (f attacks) rawPackets(t *testing.T) {
 	expect("ICMPAboutOtherTenant", droppedByRules, forged...)
 	expect("SpoofedAlias", droppedByWireGuard, udp(victim, client, "x"), udp(ipv6(victim), ipv6(client), "x"))
 	expect("SpoofedHubAddress", droppedByWireGuard, udp(parse("10.2.0.50:53"), daemon, "x"))
-	expect("SpoofedPing", droppedByWireGuard, udp(at(ping.Address(tunnel.BlockOf(victim.Addr()), 0, 0), ping.Port), pings, stopped))
+	expect("SpoofedPing", droppedByWireGuard, udp(at(ping.Address(tunneladdr.BlockOf(victim.Addr()), 0, 0), ping.Port), pings, stopped))
 
 	reply, looseRoute := udp(own, client, "x"), []byte{1, 131, 7, 4, 10, 2, 0, 50}
 	expect("SourceRoutedReply", droppedByRules, seal(slices.Concat([]byte{0x47}, reply[1:20], looseRoute, reply[20:])))

@@ -19,6 +19,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
@@ -167,18 +168,18 @@ func (f attacks) namespaceUser(t *testing.T) {
 	expectOnlyWeb(t, f.victim, lan.CountedPort)
 
 	private := f.fromProxies(t, f.victim, lan.PrivatePort)[0]
-	planted := netip.AddrPortFrom(tunnel.Alias(tunnel.BlockOf(private.Address.Addr()), 300), lan.PrivatePort)
+	planted := netip.AddrPortFrom(tunneladdr.Alias(tunneladdr.BlockOf(private.Address.Addr()), 300), lan.PrivatePort)
 	expectUnreachable(t, private, redirect(private, planted))
 }
 
 func (f attacks) compromisedHub(t *testing.T) {
 	web := f.fromProxies(t, f.victim, lan.HTTPPort)[0]
-	block := tunnel.BlockOf(web.Address.Addr())
+	block := tunneladdr.BlockOf(web.Address.Addr())
 	private := netip.AddrPortFrom(web.Address.Addr(), lan.PrivatePort)
 	routes := []traffic.Route{
 		redirect(web, private),
 		redirect(web, ipv6(private)),
-		redirect(web, netip.AddrPortFrom(tunnel.Alias(block, tunnel.PingIndex), lan.HTTPPort)),
+		redirect(web, netip.AddrPortFrom(tunneladdr.Alias(block, tunneladdr.PingIndex), lan.HTTPPort)),
 	}
 	waitForResponses(t, lan.From(f.victim.Connectors[0].Host, redirect(web, netip.MustParseAddrPort("10.244.1.2:9090"))))
 
@@ -187,7 +188,7 @@ func (f attacks) compromisedHub(t *testing.T) {
 	kubetest.Must(t, f.API.Patch(t.Context(), tenantOf(f.victim), permit))
 	var forged []v1alpha1.Target
 	for i, address := range []string{"10.244.1.2", "10.244.1.9", "127.0.0.1", "169.254.169.254"} {
-		alias, name := tunnel.Alias(block, 100+i), fmt.Sprint("forged-", i)
+		alias, name := tunneladdr.Alias(block, 100+i), fmt.Sprint("forged-", i)
 		forged = append(forged, v1alpha1.Target{Name: name, UID: name, Addresses: []string{alias.String()}, TunneledAddress: address})
 		routes = append(routes, redirect(web, netip.AddrPortFrom(alias, lan.PrivatePort)))
 	}
@@ -249,7 +250,7 @@ func (f attacks) hubCredentials(t *testing.T) {
 	t.Run("ForeignTargets", func(t *testing.T) {
 		alias := f.fromProxies(t, f.victim, lan.HTTPPort)[0].Address.Addr()
 		proxy, hub := netip.MustParseAddr(victim.Proxies[0].Address), netip.MustParseAddr("10.2.0.50")
-		f.expectTargetsRefused(t, api, f.hostile.Name, alias, tunnel.IPv6(alias), tunnel.OnLane(alias, 1), proxy, hub)
+		f.expectTargetsRefused(t, api, f.hostile.Name, alias, tunneladdr.IPv6(alias), tunneladdr.OnLane(alias, 1), proxy, hub)
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"

@@ -16,7 +16,7 @@ import (
 
 	"fairlead.dev/fairlead/bootstrap/internal/address"
 	"fairlead.dev/fairlead/bootstrap/internal/cluster"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 )

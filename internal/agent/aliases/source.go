@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -84,7 +84,7 @@ func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.R
 	}
 	result := reconcile.Result{RequeueAfter: refreshInterval}
 	if tenant != nil {
-		t.setMode(t.usesTunnel(tenant, hub, time.Now()), policy.AliasBlock(tenant))
+		t.setMode(t.usesTunnel(tenant, hub, time.Now()), tenancy.AliasBlock(tenant))
 		if t.Active() != tenant.Spec.Tunnel || !t.block.IsValid() {
 			result.RequeueAfter = time.Second // A change of status causes no event.
 		}
@@ -188,7 +188,7 @@ func (t *Table) readHub(ctx context.Context) (hubState, error) {
 				continue
 			}
 			alias, _ := target.IPs()
-			if index := tunnel.IndexOf(alias); index >= tunnel.FirstTargetIndex && index <= tunnel.LastTargetIndex {
+			if index := tunneladdr.IndexOf(alias); index >= tunneladdr.FirstTargetIndex && index <= tunneladdr.LastTargetIndex {
 				hub.indexes.Insert(index)
 			}
 		}

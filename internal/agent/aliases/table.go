@@ -20,8 +20,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	v1 "k8s.io/api/core/v1"
@@ -112,7 +113,7 @@ func NewTable(env *syncer.Env, writer client.Writer, tenantName string, changed 
 }
 
 // Publish implements syncer.Aliases.
-func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diag.Problem, error) {
+func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diagnostic.Problem, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.block.IsValid() {
@@ -125,7 +126,7 @@ func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.T
 	}
 
 	var targets []v1alpha1.Target
-	var problem *diag.Problem
+	var problem *diagnostic.Problem
 	next := publication{ports: set.Ports, at: time.Now()}
 	for _, target := range set.Targets {
 		id, err := t.identify(ctx, set.Namespace, target)
@@ -140,14 +141,14 @@ func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.T
 		}
 		index, found := t.allocate(id)
 		if !found {
-			problem = diag.Problemf(feedback.ReasonEndpointNotAllowed, "the tunnel has no free alias for %s; publish fewer Pods", id.address)
+			problem = diagnostic.Problemf(feedback.ReasonEndpointNotAllowed, "the tunnel has no free alias for %s; publish fewer Pods", id.address)
 			continue
 		}
 		t.open(index, set)
 		next.targets = append(next.targets, id)
 
-		alias := tunnel.Alias(t.block, index)
-		target.Addresses = []string{alias.String(), tunnel.IPv6(alias).String()}
+		alias := tunneladdr.Alias(t.block, index)
+		target.Addresses = []string{alias.String(), tunneladdr.IPv6(alias).String()}
 		target.TunneledAddress = id.address.String()
 		targets = append(targets, target)
 	}
@@ -189,9 +190,9 @@ func (t *Table) identify(ctx context.Context, namespace string, target v1alpha1.
 }
 
 // check returns why the tunnel must not lead to a target, or nil. It ignores the Tenant, which the hub controls.
-func (t *Table) check(id identity) *diag.Problem {
+func (t *Table) check(id identity) *diagnostic.Problem {
 	if !id.address.IsGlobalUnicast() || lb.IsSensitive(id.address.Unmap()) {
-		return diag.Problemf(feedback.ReasonEndpointNotAllowed,
+		return diagnostic.Problemf(feedback.ReasonEndpointNotAllowed,
 			"the tunnel never leads to a loopback, link-local, multicast or metadata address such as %s; use another one", id.address)
 	}
 	if id.owner.Pod != "" {
@@ -202,7 +203,7 @@ func (t *Table) check(id identity) *diag.Problem {
 			return nil
 		}
 	}
-	return diag.Problemf(feedback.ReasonEndpointNotAllowed,
+	return diagnostic.Problemf(feedback.ReasonEndpointNotAllowed,
 		"%s is not a Pod of the namespace; to reach it through the tunnel, add its CIDR to the key %s of ConfigMap %s/%s",
 		id.address, id.owner.Namespace, v1alpha1.SystemNamespace, NetworksConfigMap)
 }
@@ -212,11 +213,11 @@ func (t *Table) allocate(id identity) (index int, found bool) {
 	if index, found := t.indexes[id]; found {
 		return index, true
 	}
-	if len(t.entries) > tunnel.LastTargetIndex-tunnel.FirstTargetIndex {
+	if len(t.entries) > tunneladdr.LastTargetIndex-tunneladdr.FirstTargetIndex {
 		return 0, false
 	}
 	for {
-		t.lastIndex = max(t.lastIndex%tunnel.LastTargetIndex+1, tunnel.FirstTargetIndex)
+		t.lastIndex = max(t.lastIndex%tunneladdr.LastTargetIndex+1, tunneladdr.FirstTargetIndex)
 		if t.entries[t.lastIndex] == nil {
 			break
 		}

@@ -18,9 +18,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -162,7 +162,7 @@ func (k *Keeper) updatePeers(ctx context.Context, state *connectorstate.State, t
 	}
 
 	block, err := netip.ParsePrefix(tenant.Status.Tunnel.AliasCIDR)
-	if err != nil || !block.Addr().Is4() || block.Bits() != tunnel.BlockBits {
+	if err != nil || !block.Addr().Is4() || block.Bits() != tunneladdr.BlockBits {
 		return fmt.Errorf("the Tenant's status.tunnel.aliasCIDR %q is not an IPv4 /16", tenant.Status.Tunnel.AliasCIDR)
 	}
 	classes := &v1alpha1.LoadBalancerClassList{}
@@ -202,7 +202,7 @@ func (k *Keeper) recordAcceptance(state *connectorstate.State, tenant *v1alpha1.
 // the result for a while.
 func (k *Keeper) rotate(state *connectorstate.State, tenant *v1alpha1.Tenant) error {
 	lifetime := cmp.Or(k.KeyLifetime, DefaultKeyLifetime)
-	propagated := !k.shownSince.IsZero() && time.Since(k.shownSince) >= min(propagationTime, lifetime/tunnel.Lanes)
+	propagated := !k.shownSince.IsZero() && time.Since(k.shownSince) >= min(propagationTime, lifetime/tunneladdr.Lanes)
 	if !propagated || !meta.IsStatusConditionTrue(tenant.Status.Conditions, v1alpha1.ConditionTunnelConnected) {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // StuckDelay is how long an operation may be pending before it counts as stuck. It exceeds the time
@@ -26,14 +26,14 @@ func Truncate(message string) string {
 }
 
 // Problems collects the warnings for one object.
-type Problems []diag.Problem
+type Problems []diagnostic.Problem
 
 // maxProblemsPerReason bounds the events of an object that repeats a mistake thousands of times.
 const maxProblemsPerReason = 32
 
 // Add appends a problem, unless it is a duplicate. One note replaces those beyond maxProblemsPerReason.
 func (p *Problems) Add(reason, format string, args ...any) {
-	problem := *diag.Problemf(reason, format, args...)
+	problem := *diagnostic.Problemf(reason, format, args...)
 	similar := 0
 	for _, other := range *p {
 		if other == problem {

@@ -7,7 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -125,14 +125,14 @@ func (in Input) ReportClientAuth(problems *feedback.Problems) {
 	}
 
 	if len(withoutTLS) > 0 {
-		problems.Add(feedback.ReasonInvalidCertificate, "Client certificates need HTTPS, but %s is not in spec.tls; add it", diag.List(withoutTLS, 3))
+		problems.Add(feedback.ReasonInvalidCertificate, "Client certificates need HTTPS, but %s is not in spec.tls; add it", diagnostic.List(withoutTLS, 3))
 	}
 	if len(conflicting) > 0 {
 		problems.Add(feedback.ReasonSettingIgnored, "Another Ingress has different auth-tls annotations for %s. Only one set applies, "+
-			"and the paths that it protects less get status 503; use the same annotations in both", diag.List(conflicting, 3))
+			"and the paths that it protects less get status 503; use the same annotations in both", diagnostic.List(conflicting, 3))
 	}
 	if len(decrypted) > 0 {
 		problems.Add(feedback.ReasonSettingIgnored, "The annotation %sssl-passthrough has no effect for %s because another Ingress "+
-			"asks for client certificates; use another host", Prefix, diag.List(decrypted, 3))
+			"asks for client certificates; use another host", Prefix, diagnostic.List(decrypted, 3))
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -68,13 +68,13 @@ func (p *Prepared) RefuseConfigMap(ing *networkingv1.Ingress, key types.Namespac
 }
 
 // PreviewConfigMaps returns the problems that configMaps add to the Preview of ing.
-func PreviewConfigMaps(ing *networkingv1.Ingress, configMaps ConfigMaps) []diag.Problem {
+func PreviewConfigMaps(ing *networkingv1.Ingress, configMaps ConfigMaps) []diagnostic.Problem {
 	s := parseAnnotations(ing.Annotations)
 	s.problems = nil
 	for _, m := range headerMapsOf(ing) {
 		s.useHeaderMap(m, configMaps)
 	}
-	return []diag.Problem(s.problems)
+	return []diagnostic.Problem(s.problems)
 }
 
 // parseHeaderMaps leaves the values to useHeaderMaps, which knows the namespace.

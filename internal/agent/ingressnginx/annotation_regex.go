@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 

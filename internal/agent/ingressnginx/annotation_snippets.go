@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 

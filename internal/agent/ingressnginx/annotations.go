@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -193,8 +193,8 @@ func (p *parser) reportUnsupported(annotations map[string]string) {
 
 	if len(ignored) > 0 {
 		const format = "Unknown annotations have no effect, as in ingress-nginx; correct or remove %s"
-		p.problems.Add(feedback.ReasonSettingIgnored, format, diag.List(ignored, 10))
-		p.notes.Add(feedback.ReasonSettingIgnored, format, diag.List(ignored, 10))
+		p.problems.Add(feedback.ReasonSettingIgnored, format, diagnostic.List(ignored, 10))
+		p.notes.Add(feedback.ReasonSettingIgnored, format, diagnostic.List(ignored, 10))
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -22,7 +22,7 @@ var onlyForOneIngress = sets.New(
 )
 
 // ValidateClass returns the problems of class. Any problem makes it invalid.
-func ValidateClass(class ingressv1.IngressClassParametersSpec) []diag.Problem {
+func ValidateClass(class ingressv1.IngressClassParametersSpec) []diagnostic.Problem {
 	v := &classValidator{}
 	v.checkAddresses(class)
 	v.checkDefaults(class.DefaultAnnotations)
@@ -36,7 +36,7 @@ func ValidateClass(class ingressv1.IngressClassParametersSpec) []diag.Problem {
 	if err := translate.CheckTLSPolicy(class.TLS); err != nil {
 		v.invalid("spec.tls: %v", err)
 	}
-	return []diag.Problem(v.problems)
+	return []diagnostic.Problem(v.problems)
 }
 
 type classValidator struct{ problems feedback.Problems }

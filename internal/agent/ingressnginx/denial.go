@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -99,7 +99,7 @@ func ReportRefusal(p *feedback.Problems, hosts []string, why string) {
 	}
 	const format = "All requests for %s are refused with status 503, including those for other Ingresses, " +
 		"because this Ingress restricts access and %s"
-	p.Add(feedback.ReasonIngressRejected, format, diag.List(names, 3), why)
+	p.Add(feedback.ReasonIngressRejected, format, diagnostic.List(names, 3), why)
 }
 
 // limitHosts returns at most maxItems virtual hosts. The hosts that it leaves out get the rules in

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // reportGrowth reports annotations that the hub accepts one by one, but not together. All paths share the

@@ -5,7 +5,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -30,7 +30,7 @@ type Preview struct {
 	// AuthHost and MirrorHost are the hosts in auth-url and mirror-target.
 	AuthHost, MirrorHost string
 	// Problems omits those that the Ingress also has with ingress-nginx.
-	Problems []diag.Problem
+	Problems []diagnostic.Problem
 	// Route holds the virtual hosts, and a placeholder for each of their backends.
 	Route v1alpha1.RouteSpec
 }

@@ -11,8 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -318,7 +318,7 @@ func (s *settings) reportUnusedDenials() {
 	}
 	if len(unused) > 0 {
 		s.problems.Add(feedback.ReasonSettingIgnored, "The denial of %s in a snippet has no effect because no request for this "+
-			"Ingress reaches it; correct it, or move it to the Ingress that serves those requests", diag.List(unused, 3))
+			"Ingress reaches it; correct it, or move it to the Ingress that serves those requests", diagnostic.List(unused, 3))
 	}
 }
 

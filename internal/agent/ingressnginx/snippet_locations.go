@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/regex"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -282,7 +282,7 @@ func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, in
 
 	expression, err := s.pathExpression(e)
 	if err != nil {
-		return nil, 0, &invalidPath{quoted: strconv.Quote(diag.Truncate(e.path, 200)), why: err.Error()}
+		return nil, 0, &invalidPath{quoted: strconv.Quote(diagnostic.Truncate(e.path, 200)), why: err.Error()}
 	}
 	match = &v1alpha1.PathMatch{
 		Type:  v1alpha1.PathRegularExpression,

@@ -11,7 +11,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/utils/ptr"
 )
 
@@ -22,7 +22,7 @@ type Settings struct {
 	// Default is the default class, or "" if there is none.
 	Default string
 	// Check returns why the object cannot use a class, or nil.
-	Check func(class string) *diag.Problem
+	Check func(class string) *diagnostic.Problem
 }
 
 // Current describes an object's LoadBalancer or Route in the hub. It is the zero value if there is none.
@@ -70,7 +70,7 @@ type Choice struct {
 	// it named, such as internalClass/private.
 	Record string
 	// Problem says why the requested class is unusable, if the outcome is Blocked or Unusable.
-	Problem *diag.Problem
+	Problem *diagnostic.Problem
 }
 
 // Select returns the class for an object.

@@ -8,15 +8,15 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
-func check(class string) *diag.Problem {
+func check(class string) *diagnostic.Problem {
 	switch class {
 	case "":
-		return &diag.Problem{Reason: clusterv1.ReasonNoClass}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonNoClass}
 	case "missing":
-		return &diag.Problem{Reason: clusterv1.ReasonClassNotFound}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonClassNotFound}
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -21,7 +21,7 @@ func Target(n *v1.Node) (t v1alpha1.Target, why string) {
 	switch {
 	case n.DeletionTimestamp != nil:
 		return t, "the Node is being deleted"
-	case lifecycle.Excluded(n.Labels) && !hasLeftoverExclusion(n):
+	case targetstate.Excluded(n.Labels) && !hasLeftoverExclusion(n):
 		return t, "the Node has the label " + v1.LabelNodeExcludeBalancers
 	}
 	addresses := Addresses(n, v1.NodeInternalIP)
@@ -73,7 +73,7 @@ func draining(n *v1.Node) bool {
 	if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled {
 		return true
 	}
-	return slices.ContainsFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == lifecycle.ScaleDownTaint })
+	return slices.ContainsFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == targetstate.ScaleDownTaint })
 }
 
 func ready(n *v1.Node) bool {

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -57,7 +57,7 @@ func InSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGr
 // It is not an error, which would hold back changes that restrict access.
 func Groups(
 	ctx context.Context, env *syncer.Env, w *syncer.Writer, set syncer.TargetSet, have map[int]*v1alpha1.TargetGroup,
-) (changes []syncer.Change, wait time.Duration, problem *diag.Problem) {
+) (changes []syncer.Change, wait time.Duration, problem *diagnostic.Problem) {
 	check := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	if env.Tunneled() {
 		if set.FromHub {
@@ -66,7 +66,7 @@ func Groups(
 		var err error
 		set.Targets, problem, err = env.Aliases.Publish(ctx, set)
 		if err != nil {
-			return nil, syncer.ErrorRetry, diag.Problemf(clusterv1.ReasonPending,
+			return nil, syncer.ErrorRetry, diagnostic.Problemf(clusterv1.ReasonPending,
 				"the agent cannot update the tunnel's targets; if this lasts, repeat the join with --tunnel (%v)", err)
 		}
 		check.Interval = &metav1.Duration{Duration: tunnelCheckInterval}

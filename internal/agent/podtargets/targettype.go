@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 )
@@ -17,7 +17,7 @@ import (
 // TargetType returns whether traffic for s goes to node ports or to Pods. tenant is the Tenant's
 // default, or empty if it is not known yet. An existing LoadBalancer keeps its target type if the
 // default is needed but unknown, or if the Service's annotation is invalid.
-func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []diag.Problem) {
+func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []diagnostic.Problem) {
 	inUse := cmp.Or(tenant, v1alpha1.TargetTypeNodePort)
 	if existing != nil {
 		inUse = v1alpha1.TargetTypeNodePort
@@ -25,11 +25,11 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 			inUse = v1alpha1.TargetTypePod
 		}
 	}
-	var problems []diag.Problem
+	var problems []diagnostic.Problem
 	chosen := v1alpha1.TargetType(strings.TrimSpace(s.Annotations[v1alpha1.AnnotationTargetType]))
 	if tenant == syncer.TargetTypeTunnel {
 		if chosen != "" && chosen != v1alpha1.TargetTypePod {
-			problems = append(problems, *diag.Problemf(feedback.ReasonSettingIgnored,
+			problems = append(problems, *diagnostic.Problemf(feedback.ReasonSettingIgnored,
 				"ignoring target type %q because the cluster's tunnel leads only to Pods; remove the annotation", chosen))
 		}
 		return v1alpha1.TargetTypePod, problems
@@ -39,7 +39,7 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 	case "":
 		chosen = cmp.Or(tenant, inUse)
 	default:
-		problems = append(problems, *diag.Problemf(clusterv1.ReasonInvalid, "ignoring unknown target type %q; use Pod or NodePort", chosen))
+		problems = append(problems, *diagnostic.Problemf(clusterv1.ReasonInvalid, "ignoring unknown target type %q; use Pod or NodePort", chosen))
 		chosen = inUse
 	}
 	if LacksNodePorts(s) {

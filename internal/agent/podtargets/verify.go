@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/utils/ptr"
@@ -32,7 +32,7 @@ type VerifiedEndpoints struct {
 func (v VerifiedEndpoints) Explain(s *v1.Service) string {
 	return fmt.Sprintf("its EndpointSlices list addresses that are not Pods of namespace %s (%s); "+
 		"remove them, or ask the hub administrator to add the namespace to the Tenant's spec.externalEndpointNamespaces",
-		s.Namespace, diag.List(v.Refused, 3))
+		s.Namespace, diagnostic.List(v.Refused, 3))
 }
 
 // VerifyEndpoints removes the endpoints that are not Pods of the Service's namespace, unless the

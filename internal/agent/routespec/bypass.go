@@ -5,15 +5,15 @@ package routespec
 import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // ExcludesSources reports whether an allow list excludes any client. That of cert-manager's solvers does not.
 func ExcludesSources(ranges []string) bool {
-	return policy.NarrowsSources([]string{"0.0.0.0/0", "::/0"}, ranges)
+	return tenancy.NarrowsSources([]string{"0.0.0.0/0", "::/0"}, ranges)
 }
 
 // SelectsClients reports whether rule serves some clients and refuses others.
@@ -26,12 +26,12 @@ func SelectsClients(rule v1alpha1.RouteRule) bool {
 
 // NodePortBypass returns the warning for Services that are behind access restrictions, and have a node
 // port of their own or a companion. It returns nil if there are none.
-func NodePortBypass(services sets.Set[string]) *diag.Problem {
+func NodePortBypass(services sets.Set[string]) *diagnostic.Problem {
 	if len(services) == 0 {
 		return nil
 	}
-	return diag.Problemf(feedback.ReasonNodePortBypass,
+	return diagnostic.Problemf(feedback.ReasonNodePortBypass,
 		"Hosts that reach the Nodes can bypass authentication and source ranges through a node port of Service %s; "+
 			"use a ClusterIP Service with %s=Pod or with join --tunnel, or admit only the proxies with a firewall rule",
-		diag.List(sets.List(services), 3), v1alpha1.AnnotationTargetType)
+		diagnostic.List(sets.List(services), 3), v1alpha1.AnnotationTargetType)
 }

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -76,11 +76,11 @@ type Targets struct {
 	// NodePort is nil unless Backend uses a node port.
 	NodePort *syncer.NodePort
 	Pods     syncer.PodState
-	Problems []diag.Problem
+	Problems []diagnostic.Problem
 }
 
 func (t *Targets) problemf(reason, format string, args ...any) {
-	t.Problems = append(t.Problems, *diag.Problemf(reason, format, args...))
+	t.Problems = append(t.Problems, *diagnostic.Problemf(reason, format, args...))
 }
 
 // Resolve returns the targets of a Service port. It creates a companion Service if it needs a node

@@ -19,7 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -46,7 +46,7 @@ type HostRequest struct {
 // ResolveHost returns the targets for the addresses of a host. Their backend has no port, and no selector
 // if there are no addresses to use. The message of a problem is a cause and its fix. The caller must
 // apply the changes even then, because they remove the addresses that are no longer allowed.
-func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diag.Problem, error) {
+func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diagnostic.Problem, error) {
 	answer := r.Lookup(ctx, request.Namespace, request.Host)
 	set := hubname.Hashed(v1alpha1.ExternalHostSetPrefix, request.Origin, request.Purpose, request.Host)
 	targets := Targets{PodSet: set, RequeueAfter: answer.RequeueAfter, Pods: syncer.PodsMissing}
@@ -98,7 +98,7 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 	for _, group := range groups {
 		accepted := meta.FindStatusCondition(group.Status.Conditions, v1alpha1.ConditionAccepted)
 		if accepted != nil && accepted.Status == metav1.ConditionFalse {
-			return targets, diag.Problemf(accepted.Reason, "the hub does not accept the addresses of %s: %s", request.Host, accepted.Message), nil
+			return targets, diagnostic.Problemf(accepted.Reason, "the hub does not accept the addresses of %s: %s", request.Host, accepted.Message), nil
 		}
 	}
 	targets.Pods = syncer.PodsReady
@@ -183,9 +183,9 @@ func parseAddresses(texts []string) (addresses []netip.Addr) {
 }
 
 // checkAddresses returns a problem unless there are addresses, and the namespace may use all of them.
-func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addresses []netip.Addr) (*diag.Problem, error) {
+func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addresses []netip.Addr) (*diagnostic.Problem, error) {
 	if len(addresses) == 0 {
-		return diag.Problemf(feedback.ReasonNoReadyPods, "the agent cannot resolve %s; correct the name, or add it to DNS", request.Host), nil
+		return diagnostic.Problemf(feedback.ReasonNoReadyPods, "the agent cannot resolve %s; correct the name, or add it to DNS", request.Host), nil
 	}
 	if r.Pods == nil {
 		return nil, nil
@@ -204,11 +204,11 @@ func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addr
 		case !tenantKnown:
 			return nil, errors.New("waiting to read the Tenant from the hub")
 		case at != outsideCluster:
-			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s has %s; refer to a Service by its name, "+
+			return diagnostic.Problemf(feedback.ReasonEndpointNotAllowed, "%s has %s; refer to a Service by its name, "+
 				"or ask the hub administrator to add %s to the Tenant's spec.externalEndpointNamespaces",
 				request.Host, at, request.Namespace), nil
 		case !r.Defaults.Tenant().AllowsExternalHosts(request.Namespace):
-			return diag.Problemf(feedback.ReasonEndpointNotAllowed, "%s is outside the cluster; "+
+			return diagnostic.Problemf(feedback.ReasonEndpointNotAllowed, "%s is outside the cluster; "+
 				"ask the hub administrator to add %s to the Tenant's spec.externalHostNamespaces",
 				request.Host, request.Namespace), nil
 		}

@@ -7,26 +7,26 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 type fakeTunnel struct {
 	syncer.Defaults
 	syncer.Aliases
 	published syncer.TargetSet
-	refusal   *diag.Problem
+	refusal   *diagnostic.Problem
 }
 
 func (*fakeTunnel) TargetType() v1alpha1.TargetType { return syncer.TargetTypeTunnel }
 
-func (f *fakeTunnel) Publish(_ context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diag.Problem, error) {
+func (f *fakeTunnel) Publish(_ context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diagnostic.Problem, error) {
 	f.published = set
 	return set.Targets, f.refusal, nil
 }
 
 func TestNamedHostNeedsAnAlias(t *testing.T) {
 	request := HostRequest{Host: "192.0.2.1", Namespace: "shop", Origin: "HTTPRoute/shop/web", Port: syncer.TargetPort{Number: 443}}
-	for _, refusal := range []*diag.Problem{nil, {Reason: "EndpointNotAllowed"}} {
+	for _, refusal := range []*diagnostic.Problem{nil, {Reason: "EndpointNotAllowed"}} {
 		tunnel := &fakeTunnel{refusal: refusal}
 		env := &syncer.Env{Defaults: tunnel, Aliases: tunnel}
 		targets, problem, err := NewResolver(env, syncer.NewWriter(env)).ResolveHost(t.Context(), request)

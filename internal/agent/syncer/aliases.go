@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -37,7 +37,7 @@ type TargetSet struct {
 // Aliases decides what the hub can reach through a tunnel.
 type Aliases interface {
 	// Publish opens the tunnel for a set, and returns its targets with aliases. The problem names those left out.
-	Publish(context.Context, TargetSet) ([]v1alpha1.Target, *diag.Problem, error)
+	Publish(context.Context, TargetSet) ([]v1alpha1.Target, *diagnostic.Problem, error)
 	// Withdraw starts the drain of a set, or of all sets of the origin if name is empty.
 	Withdraw(origin, name string)
 }

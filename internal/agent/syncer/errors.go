@@ -11,8 +11,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -92,14 +92,14 @@ func certificateProblem(err error) string {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return "x509: certificate has expired or is not yet valid"
 	}
-	return diag.Truncate(rejected.Err.Error(), 140)
+	return diagnostic.Truncate(rejected.Err.Error(), 140)
 }
 
 // HubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
 // means normal backoff. visible is false if the user should not be told yet, because the failure
 // may be transient. For example, a restarted API server briefly returns Forbidden for every
 // request.
-func HubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
+func HubProblem(err error, failing time.Duration) (p diagnostic.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {
 	case isNameConflict(err):

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
@@ -24,7 +24,7 @@ func (w *Writer) restrict(ctx context.Context, c Change) {
 	}
 	closing := len(desired.Spec.Ports) == 0
 	endsDirect := current.Spec.Forwarding == clusterv1.ForwardingDirect && desired.Spec.Forwarding == ""
-	if !closing && !endsDirect && !policy.NarrowsSources(current.Spec.SourceRanges, desired.Spec.SourceRanges) {
+	if !closing && !endsDirect && !tenancy.NarrowsSources(current.Spec.SourceRanges, desired.Spec.SourceRanges) {
 		return
 	}
 	narrowed, closed := desired.DeepCopy(), desired.DeepCopy()

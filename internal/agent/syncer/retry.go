@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // Retry says how to proceed after a failed write to the hub.
 type Retry struct {
 	// Problem is what to tell the user. It is nil while the failure may be transient.
-	Problem *diag.Problem
+	Problem *diagnostic.Problem
 	// After is the delay before the next attempt. If it is 0, the reconciler returns the error, and its
 	// controller retries with exponential backoff.
 	After time.Duration
@@ -30,7 +30,7 @@ type failure struct {
 	since, rejectedSince time.Time
 	// attempted is the last change that failed, or nil.
 	attempted *Change
-	problem   *diag.Problem
+	problem   *diagnostic.Problem
 	retryAt   time.Time
 }
 
@@ -90,7 +90,7 @@ func sameIntent(a, b Change) bool {
 }
 
 // Problem returns the last Retry.Problem for key, or nil.
-func (r *Retries[K]) Problem(key K) *diag.Problem {
+func (r *Retries[K]) Problem(key K) *diagnostic.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failures[key].problem

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -110,7 +110,7 @@ type Defaults interface {
 	Class() string
 	Masquerades(class string) bool
 	// CheckClass returns why the Tenant cannot use a class, or nil.
-	CheckClass(name string) *diag.Problem
+	CheckClass(name string) *diagnostic.Problem
 	AddressPools(class string) []string
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType

@@ -14,7 +14,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -71,7 +71,7 @@ type Result struct {
 	Changed      bool
 	RequeueAfter time.Duration
 	// Problem describes a failed write that should be shown to the user. Loop sets it.
-	Problem *diag.Problem
+	Problem *diagnostic.Problem
 }
 
 // LoadBalancer builds a LoadBalancer with Fairlead's finalizer, for use as Change.Desired.

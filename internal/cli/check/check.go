@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -46,7 +46,7 @@ func Diagnose(f *Facts) Report {
 	if f.Objects == nil && f.Server.Version == "" {
 		return r
 	}
-	r.checkServer(areaHub, "hub", platform.Hub, f.Server)
+	r.checkServer(areaHub, "hub", minversion.Hub, f.Server)
 	if isNothingInstalled(f.Installed) {
 		r.add(Result{
 			Area:    areaCRDs,
@@ -93,10 +93,10 @@ func (r *Report) MarkIncomplete() {
 
 func (r *Report) add(c Result) { r.Checks = append(r.Checks, c) }
 
-func (r *Report) checkServer(area, object string, role platform.Role, s Server) {
+func (r *Report) checkServer(area, object string, role minversion.Role, s Server) {
 	tooOld := role.CheckVersion(s.Version)
 	c := Result{Area: area, Object: object, State: output.OK, Message: "Kubernetes " + s.Version}
-	switch err := ack.CheckVersions(s.ResourceVersions...); {
+	switch err := proxystate.CheckVersions(s.ResourceVersions...); {
 	case err != nil:
 		c.State = output.Broken
 		c.Message += ": " + err.Error()
@@ -166,7 +166,7 @@ func (r *Report) checkInstalled(all []Installed) {
 			r.add(c)
 		}
 		if len(unserved) > 0 {
-			r.add(Result{Area: area, Object: diag.List(unserved, output.MaxListedNames), State: output.Warning, Message: "the API server has API Priority and Fairness disabled, so a busy tenant can slow down others",
+			r.add(Result{Area: area, Object: diagnostic.List(unserved, output.MaxListedNames), State: output.Warning, Message: "the API server has API Priority and Fairness disabled, so a busy tenant can slow down others",
 				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installCommand(area)})
 		}
 		if good > 0 {
@@ -185,7 +185,7 @@ func (r *Report) checkPermissions(all []Permissions) {
 		case x.Forbidden:
 			c.State, c.Message, c.Fix = output.Skipped, "no permission to create SubjectAccessReviews", "Use a cluster administrator's kubeconfig."
 		case len(x.Missing) > 0:
-			c.State, c.Message, c.Fix = output.Broken, "lacks permission to "+diag.List(x.Missing, output.MaxListedNames), x.Fix
+			c.State, c.Message, c.Fix = output.Broken, "lacks permission to "+diagnostic.List(x.Missing, output.MaxListedNames), x.Fix
 		default:
 			good++
 			continue
@@ -245,7 +245,7 @@ func (r *Report) checkProxies(f *Facts) {
 	}
 }
 
-func (r *Report) checkProxy(f *Facts, v *ack.Proxy) {
+func (r *Report) checkProxy(f *Facts, v *proxystate.Proxy) {
 	p := f.Proxy(v.Name)
 	stage := inspect.ProxyProcessStage(f.Objects, p, v)
 	c := Result{Area: areaProxies, Object: "Proxy " + v.Name, State: stage.State, Message: stage.Message, Since: stage.Since, Fix: stage.Fix}
@@ -265,7 +265,7 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) {
 	case health.State != output.OK:
 		c.State, c.Message, c.Since, c.Fix = health.State, health.Text(), health.Since, health.Fix
 	case len(p.Status.UnconfirmedNamespaces) > 0:
-		c.State, c.Message = output.Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))
+		c.State, c.Message = output.Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diagnostic.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: " + installCommand(areaRoles)
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
 		c.State = output.Warning
@@ -351,7 +351,7 @@ const agentLeaseTimeout = 3 * time.Minute
 
 func (r *Report) checkTenantCluster(f *Facts) {
 	x := f.Cluster
-	r.checkServer(areaTenant, "cluster", platform.Tenant, x.Server)
+	r.checkServer(areaTenant, "cluster", minversion.Tenant, x.Server)
 	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool {
 		return t.Name == x.Tenant || (x.Tenant == "" && t.Status.ClusterUID == x.UID)
 	})
@@ -401,7 +401,7 @@ func (r *Report) checkManagement(x *ClusterFacts) {
 			Fix: "Use a kubeconfig that can get Leases in namespace " + v1alpha1.SystemNamespace + "."})
 	}
 	if len(m.MissingKinds) > 0 {
-		r.add(Result{Area: areaManagement, Object: diag.List(m.MissingKinds, output.MaxListedNames), State: output.Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
+		r.add(Result{Area: areaManagement, Object: diagnostic.List(m.MissingKinds, output.MaxListedNames), State: output.Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
 	}
 	r.checkInstalled(m.Installed)
 	r.checkPermissions(m.Permissions)

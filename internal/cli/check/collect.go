@@ -16,10 +16,10 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -58,7 +58,7 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress fu
 	// Check connectivity and CRDs first. If either is broken, later requests fail with confusing
 	// errors.
 	progress("Checking the hub's CRDs and roles")
-	f.Server.Version, err = platform.ServerVersion(ctx, a.config)
+	f.Server.Version, err = minversion.ServerVersion(ctx, a.config)
 	if err != nil {
 		return f, err
 	}
@@ -151,7 +151,7 @@ func CollectTenant(ctx context.Context, t *inspect.Tenant, tenant string) (*Clus
 	a := &inspector{t.Config, t.Client}
 	f := &ClusterFacts{Tenant: tenant}
 	var err error
-	f.Server.Version, err = platform.ServerVersion(ctx, a.config)
+	f.Server.Version, err = minversion.ServerVersion(ctx, a.config)
 	if err != nil {
 		return nil, err
 	}

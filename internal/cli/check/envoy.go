@@ -7,7 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -52,6 +52,6 @@ func (r *Report) checkEnvoyRollout(f *Facts) {
 		Object:  "DaemonSet " + envoyDaemonSet,
 		State:   output.Warning,
 		Message: "Envoy's replacement has not finished, and Pods on a Node that is off can block it",
-		Fix:     diag.Sentence(diag.StuckProxyPods(v1alpha1.ProxyPodNamespace, unreachable...)),
+		Fix:     diagnostic.Sentence(diagnostic.StuckProxyPods(v1alpha1.ProxyPodNamespace, unreachable...)),
 	})
 }

@@ -6,14 +6,14 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // checkKeyAccess warns about each pool whose proxies can read the keys of Tenants that do not use it.
 func (r *Report) checkKeyAccess(f *Facts) {
-	classes := policy.ClassesByPool(slices.Values(f.Classes))
+	classes := tenancy.ClassesByPool(slices.Values(f.Classes))
 	pools, poolsInHub := sets.New[string](), sets.New[string]()
 	var classesInHub []string
 	for _, proxy := range f.Proxies {
@@ -48,7 +48,7 @@ func (r *Report) warnKeyAccess(pool string, tenants []string, fix string) {
 	}
 	slices.Sort(tenants)
 	const message = "its proxies can read the TLS keys and password hashes of Tenants that do not use it: "
-	r.warnLoosened("Proxy pool "+pool, message+diag.List(tenants, output.MaxListedNames), fix)
+	r.warnLoosened("Proxy pool "+pool, message+diagnostic.List(tenants, output.MaxListedNames), fix)
 }
 
 // classesOfNamespacesWithKeys returns the classes in use for each namespace whose Routes have RouteCertificates.

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -63,7 +63,7 @@ func (b checkScope) compare(o checkScope) int {
 
 // checkReachability reports the targets that fail health checks on a pool's live proxies.
 func (r *Report) checkReachability(f *Facts, object string, by checkScope, targets map[inspect.TargetID]string) {
-	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Serving() })
+	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *proxystate.Proxy) bool { return !v.Serving() })
 	if len(proxies) == 0 {
 		return
 	}
@@ -78,14 +78,14 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 		unhealthy[v.Name] = slices.Compact(unhealthy[v.Name])
 	}
 	total := len(slices.Compact(slices.Sorted(maps.Values(targets)))) // A Pod can be in several groups.
-	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *ack.Proxy) bool { return len(unhealthy[v.Name]) == 0 })
+	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *proxystate.Proxy) bool { return len(unhealthy[v.Name]) == 0 })
 	if len(bad) == 0 {
 		r.add(Result{Area: areaNodes, Object: object, State: output.OK, Message: fmt.Sprintf("no failed health checks (%s, %s)", output.Count(len(proxies), "live proxy"), output.Count(total, "target"))})
 		return
 	}
-	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(unhealthy[v.Name], unhealthy[bad[0].Name]) }) {
+	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *proxystate.Proxy) bool { return !slices.Equal(unhealthy[v.Name], unhealthy[bad[0].Name]) }) {
 		names := unhealthy[bad[0].Name]
-		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", output.Count(total, "target"), diag.List(names, output.MaxListedNames))}
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", output.Count(total, "target"), diagnostic.List(names, output.MaxListedNames))}
 		c.Fix = explainCommand(f, by.namespace, names[0])
 		if len(names) == total {
 			c.State = output.Broken
@@ -99,7 +99,7 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 		if slices.ContainsFunc(cutOff, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == by.namespace }) {
 			continue // checkProxy has reported this.
 		}
-		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, output.Count(total, "target"), diag.List(unhealthy[v.Name], output.MaxListedNames))}
+		c := Result{Area: areaNodes, Object: object, State: output.Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, output.Count(total, "target"), diagnostic.List(unhealthy[v.Name], output.MaxListedNames))}
 		if len(unhealthy[v.Name]) == total {
 			c.State = output.Broken
 		}

@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -22,9 +22,9 @@ const areaCluster = "cluster"
 type PreReport struct {
 	Report
 	// ReadyAs lists the roles for which no check has failed.
-	ReadyAs []platform.Role `json:"readyAs"`
+	ReadyAs []minversion.Role `json:"readyAs"`
 
-	role platform.Role
+	role minversion.Role
 }
 
 // WriteText prints the checks and their conclusion.
@@ -39,7 +39,7 @@ func (r *PreReport) WriteText(w io.Writer) error {
 		p.Line("The result is incomplete.")
 	case len(r.ReadyAs) == 0:
 		p.Line("Fix the failures before you install Fairlead in this cluster.")
-	case r.role == platform.Tenant:
+	case r.role == minversion.Tenant:
 		p.Line("This cluster can be a tenant.")
 	case r.OK:
 		p.Line("This cluster can be a hub or a tenant.")
@@ -64,8 +64,8 @@ type prerequisite struct {
 
 // Pre checks whether a cluster can have a role, and changes nothing. The checks for a hub include
 // those for a tenant. With an error, the report is incomplete, or nil if the cluster is unreachable.
-func Pre(ctx context.Context, c client.Client, cfg *rest.Config, role platform.Role) (*PreReport, error) {
-	version, err := platform.ServerVersion(ctx, cfg)
+func Pre(ctx context.Context, c client.Client, cfg *rest.Config, role minversion.Role) (*PreReport, error) {
+	version, err := minversion.ServerVersion(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -77,9 +77,9 @@ func Pre(ctx context.Context, c client.Client, cfg *rest.Config, role platform.R
 	return p.run(ctx, role)
 }
 
-func (p *preflight) prerequisites(role platform.Role) []prerequisite {
+func (p *preflight) prerequisites(role minversion.Role) []prerequisite {
 	common := []prerequisite{
-		{areaCluster, "Kubernetes", p.versionFor(platform.Tenant)},
+		{areaCluster, "Kubernetes", p.versionFor(minversion.Tenant)},
 		{areaCluster, "permissions", p.permissions},
 		{areaCluster, "nodes", p.nodes},
 		{areaCluster, "other load balancers", p.otherLoadBalancers},
@@ -89,18 +89,18 @@ func (p *preflight) prerequisites(role platform.Role) []prerequisite {
 		{areaCluster, "OpenShift", p.openShift},
 		{areaCluster, "Gateway API", p.gatewayAPI},
 	}
-	if role == platform.Tenant {
+	if role == minversion.Tenant {
 		return common
 	}
 	return append(common,
-		prerequisite{areaHub, "Kubernetes", p.versionFor(platform.Hub)},
+		prerequisite{areaHub, "Kubernetes", p.versionFor(minversion.Hub)},
 		prerequisite{areaHub, "kernels", p.kernels},
 		prerequisite{areaHub, "Cilium", p.ciliumSettings},
 		prerequisite{areaHub, "Pod security", p.podSecurity},
 	)
 }
 
-func (p *preflight) run(ctx context.Context, role platform.Role) (*PreReport, error) {
+func (p *preflight) run(ctx context.Context, role minversion.Role) (*PreReport, error) {
 	all := p.prerequisites(role)
 	results := make([]Result, len(all))
 	err := runParallel(len(all), func(i int) (err error) {
@@ -111,13 +111,13 @@ func (p *preflight) run(ctx context.Context, role platform.Role) (*PreReport, er
 	hasFailed := func(area string) bool {
 		return slices.ContainsFunc(results, func(c Result) bool { return c.Area == area && c.State.IsFailing() })
 	}
-	r := &PreReport{Report: Report{Checks: results, Now: time.Now()}, ReadyAs: []platform.Role{}, role: role}
+	r := &PreReport{Report: Report{Checks: results, Now: time.Now()}, ReadyAs: []minversion.Role{}, role: role}
 	r.OK = !hasFailed(areaCluster) && !hasFailed(areaHub)
-	if r.OK && role == platform.Hub {
-		r.ReadyAs = append(r.ReadyAs, platform.Hub)
+	if r.OK && role == minversion.Hub {
+		r.ReadyAs = append(r.ReadyAs, minversion.Hub)
 	}
 	if !hasFailed(areaCluster) {
-		r.ReadyAs = append(r.ReadyAs, platform.Tenant)
+		r.ReadyAs = append(r.ReadyAs, minversion.Tenant)
 	}
 	return r, err
 }

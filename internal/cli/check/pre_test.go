@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	appsv1 "k8s.io/api/apps/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -135,7 +135,7 @@ func TestPreSaysWhatClusterCanBe(t *testing.T) {
 		{candidate{listError: context.DeadlineExceeded}, neither, "The result is incomplete."},
 	} {
 		t.Run(c.text, func(t *testing.T) {
-			r, err := c.cluster.preflight().run(t.Context(), platform.Hub)
+			r, err := c.cluster.preflight().run(t.Context(), minversion.Hub)
 			if (err != nil) != errors.Is(c.cluster.listError, context.DeadlineExceeded) {
 				t.Errorf("got error %v", err)
 			}
@@ -152,7 +152,7 @@ func TestPreSaysWhatClusterCanBe(t *testing.T) {
 }
 
 func TestPreForTenantIgnoresNeedsOfHub(t *testing.T) {
-	r, err := candidate{version: "v1.30.0", kernel: "4.18.0"}.preflight().run(t.Context(), platform.Tenant)
+	r, err := candidate{version: "v1.30.0", kernel: "4.18.0"}.preflight().run(t.Context(), minversion.Tenant)
 	if err != nil || !r.OK || fmt.Sprint(r.ReadyAs) != "[tenant]" {
 		t.Errorf("got %+v, %v; want a tenant", r, err)
 	}

@@ -11,9 +11,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/install"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	appsv1 "k8s.io/api/apps/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -38,7 +38,7 @@ func brokenResult(message, fix string) Result {
 	return Result{State: output.Broken, Message: message, Fix: fix}
 }
 
-func (p *preflight) versionFor(role platform.Role) func(context.Context) (Result, error) {
+func (p *preflight) versionFor(role minversion.Role) func(context.Context) (Result, error) {
 	return func(context.Context) (Result, error) {
 		if err := role.CheckVersion(p.version); err != nil {
 			return brokenResult(err.Error(), "Upgrade Kubernetes."), nil
@@ -117,15 +117,15 @@ func (p *preflight) kernels(ctx context.Context) (Result, error) {
 	}
 	var old []string
 	for i := range linux {
-		if kernel := linux[i].Status.NodeInfo.KernelVersion; platform.IsOlder(kernel, platform.OldestLinux) {
+		if kernel := linux[i].Status.NodeInfo.KernelVersion; minversion.IsOlder(kernel, minversion.OldestLinux) {
 			old = append(old, linux[i].Name+" has "+kernel)
 		}
 	}
 	if len(old) == 0 {
-		return okResult("none is older than Linux " + platform.OldestLinux), nil
+		return okResult("none is older than Linux " + minversion.OldestLinux), nil
 	}
 
-	message := fmt.Sprintf("proxies need Linux %s or later, but %s", platform.OldestLinux, diag.List(old, output.MaxListedNames))
+	message := fmt.Sprintf("proxies need Linux %s or later, but %s", minversion.OldestLinux, diagnostic.List(old, output.MaxListedNames))
 	if len(old) == len(linux) {
 		return brokenResult(message, "Upgrade the nodes, or set proxy.enabled=false and run the proxies on other hosts."), nil
 	}
@@ -210,9 +210,9 @@ func (p *preflight) ciliumSettings(ctx context.Context) (Result, error) {
 	}
 
 	routesWithEBPF := settings["enable-bpf-masquerade"] == "true" && settings["enable-host-legacy-routing"] != "true"
-	if release := imageTag(agent); routesWithEBPF && platform.IsOlder(release, platform.OldestCiliumForEBPFRouting) {
+	if release := imageTag(agent); routesWithEBPF && minversion.IsOlder(release, minversion.OldestCiliumForEBPFRouting) {
 		return warningResult("with the eBPF host routing of "+release+", Pods on a proxy's node cannot reach load balancers",
-			"Upgrade Cilium to "+platform.OldestCiliumForEBPFRouting+" or later, or set its value bpf.hostLegacyRouting=true."), nil
+			"Upgrade Cilium to "+minversion.OldestCiliumForEBPFRouting+" or later, or set its value bpf.hostLegacyRouting=true."), nil
 	}
 	if ports := strings.ReplaceAll(settings["node-port-range"], ",", "-"); ports != "" && ports != "30000-32767" {
 		return warningResult("its node ports are "+ports+", and proxies must not connect from those",
@@ -254,7 +254,7 @@ func (p *preflight) networkPolicies(ctx context.Context) (Result, error) {
 	if len(namespaces) == 0 {
 		return okResult(summary + "; the network plugin's own kinds of policies were not read"), nil
 	}
-	return warningResult("these namespaces deny traffic by default: "+diag.List(sets.List(namespaces), output.MaxListedNames),
+	return warningResult("these namespaces deny traffic by default: "+diagnostic.List(sets.List(namespaces), output.MaxListedNames),
 		"Allow the traffic of Fairlead's Pods, and to the Pods that you expose. See docs/guides/network-policies.md."), nil
 }
 

@@ -11,8 +11,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -101,7 +101,7 @@ func (r *Report) checkSecurity(f *Facts) {
 
 	owners := map[netip.Prefix][]*v1alpha1.Tenant{}
 	for _, t := range tenants {
-		for _, p := range policy.TargetRanges(t) {
+		for _, p := range tenancy.TargetRanges(t) {
 			owners[p] = append(owners[p], t)
 		}
 	}
@@ -134,12 +134,12 @@ func (r *Report) warnLoosened(object, message, fix string) {
 // are harmless, because the narrower range wins.
 func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][]*v1alpha1.Tenant) {
 	var broad, common []string
-	for _, p := range policy.TargetRanges(t) {
+	for _, p := range tenancy.TargetRanges(t) {
 		if isBroad(p) && t.NamespaceName() != localNamespace {
 			broad = append(broad, p.String())
 		}
 		for _, other := range owners[p] {
-			if other != t && !policy.ShareTargets(t, other) {
+			if other != t && !tenancy.ShareTargets(t, other) {
 				common = append(common, fmt.Sprintf("%s with Tenant %s", p, other.Name))
 			}
 		}
@@ -152,7 +152,7 @@ func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][
 	}
 	if len(common) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
-			"spec.targetCIDRs overlaps, so either tenant can reach the other's hosts: "+diag.List(common, output.MaxListedNames),
+			"spec.targetCIDRs overlaps, so either tenant can reach the other's hosts: "+diagnostic.List(common, output.MaxListedNames),
 			"Give each Tenant its own ranges, or list the addresses of its nodes. With fairlead join --tunnel, it needs neither.")
 	}
 }
@@ -187,12 +187,12 @@ func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 	}
 	if namespaces := t.Spec.ExternalEndpointNamespaces; len(namespaces) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
-			"these namespaces can publish addresses other than their own Pods: "+diag.List(namespaces, output.MaxListedNames),
+			"these namespaces can publish addresses other than their own Pods: "+diagnostic.List(namespaces, output.MaxListedNames),
 			"List only namespaces with trusted users in spec.externalEndpointNamespaces.")
 	}
 	if namespaces := t.Spec.ExternalHostNamespaces; len(namespaces) > 0 {
 		r.warnLoosened("Tenant "+t.Name,
-			"these namespaces can publish hosts outside their cluster: "+diag.List(namespaces, output.MaxListedNames),
+			"these namespaces can publish hosts outside their cluster: "+diagnostic.List(namespaces, output.MaxListedNames),
 			"List only namespaces with trusted users in spec.externalHostNamespaces.")
 	}
 }

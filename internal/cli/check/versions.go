@@ -9,8 +9,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/util/version"
 )
 
 // checkVersions warns about each version that the hub does not support. If there is none, it lists the versions.
@@ -39,7 +39,7 @@ func summarizeVersions(f *Facts) Result {
 	for _, v := range slices.Sorted(maps.Keys(components)) {
 		allReleases = allReleases && version.IsRelease(v)
 		slices.Sort(components[v])
-		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(components[v], output.MaxListedNames)))
+		texts = append(texts, fmt.Sprintf("%s: %s", v, diagnostic.List(components[v], output.MaxListedNames)))
 	}
 
 	c := Result{Area: areaVersions, Object: "manager, proxies and agents", State: output.OK}

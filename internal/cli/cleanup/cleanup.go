@@ -12,12 +12,12 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -44,7 +44,7 @@ type Options struct {
 // cleanupItem is a Machine or Node that has Fairlead metadata.
 type cleanupItem struct {
 	*unstructured.Unstructured
-	kind lifecycle.Kind
+	kind targetstate.Kind
 	line *Line
 }
 
@@ -75,7 +75,7 @@ func reportExternalLoadBalancers(ctx context.Context, h *inspect.Hub, out *Resul
 	}
 	if len(names) > 0 {
 		out.State = Incomplete
-		out.Message = "external load balancers remain, and may be billed: " + diag.List(names, output.MaxListedNames)
+		out.Message = "external load balancers remain, and may be billed: " + diagnostic.List(names, output.MaxListedNames)
 		out.Fix = fmt.Sprintf("Delete them: kubectl -n %s delete services -l %s", v1alpha1.SystemNamespace, v1alpha1.LabelExternalLoadBalancer)
 	}
 	return nil
@@ -116,7 +116,7 @@ func cleanMetadata(ctx context.Context, h *inspect.Hub, o Options, onProgress fu
 	for i := range found {
 		m := &found[i]
 		blocker := ""
-		if m.kind == lifecycle.Machines {
+		if m.kind == targetstate.Machines {
 			if blocker, err = h.PauseReason(ctx, m.Unstructured, pauseReasons); err != nil {
 				return out, err
 			}
@@ -143,7 +143,7 @@ func cleanMetadata(ctx context.Context, h *inspect.Hub, o Options, onProgress fu
 	case o.DryRun:
 		out.State = Planned
 	case len(left) > 0:
-		out.State, out.Message = Incomplete, diag.List(left, output.MaxListedNames)
+		out.State, out.Message = Incomplete, diagnostic.List(left, output.MaxListedNames)
 		out.Fix = "Fix any errors and run the command again. For paused Machines, unpause them or use --include-paused."
 	default:
 		if err := verifyCleanup(ctx, h, kind, o, &out); err != nil || out.State != Done || !o.Agent {
@@ -185,14 +185,14 @@ func verifyCleanup(ctx context.Context, h *inspect.Hub, kind schema.GroupVersion
 func listAllCleanupItems(ctx context.Context, h *inspect.Hub, machine schema.GroupVersionKind, agent bool) (out []cleanupItem, warning string, err error) {
 	if !machine.Empty() {
 		var forbidden bool
-		if out, forbidden, err = listCleanupItems(ctx, h, lifecycle.Machines, machine); err == nil && forbidden {
+		if out, forbidden, err = listCleanupItems(ctx, h, targetstate.Machines, machine); err == nil && forbidden {
 			err = errors.New("no permission to list Machines in all namespaces; use a cluster administrator's kubeconfig")
 		}
 	}
 	if err != nil || agent {
 		return out, "", err
 	}
-	nodes, forbidden, err := listCleanupItems(ctx, h, lifecycle.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
+	nodes, forbidden, err := listCleanupItems(ctx, h, targetstate.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
 	if forbidden {
 		warning = "skipped Nodes: no permission to list them"
 	}
@@ -201,7 +201,7 @@ func listAllCleanupItems(ctx context.Context, h *inspect.Hub, machine schema.Gro
 
 // listCleanupItems returns the objects of one kind that have Fairlead metadata, sorted by namespace
 // and name.
-func listCleanupItems(ctx context.Context, h *inspect.Hub, of lifecycle.Kind, kind schema.GroupVersionKind) (out []cleanupItem, forbidden bool, err error) {
+func listCleanupItems(ctx context.Context, h *inspect.Hub, of targetstate.Kind, kind schema.GroupVersionKind) (out []cleanupItem, forbidden bool, err error) {
 	page := &unstructured.UnstructuredList{}
 	page.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
 	o := &inspect.Objects{}
@@ -221,7 +221,7 @@ func listCleanupItems(ctx context.Context, h *inspect.Hub, of lifecycle.Kind, ki
 
 // managedKeys returns the sorted keys of the annotations and labels that Fairlead set on a Machine
 // or Node.
-func managedKeys(of lifecycle.Kind, m *unstructured.Unstructured) []string {
+func managedKeys(of targetstate.Kind, m *unstructured.Unstructured) []string {
 	had, keeps := m.GetAnnotations(), of.Strip(m.GetAnnotations())
 	var out []string
 	for key := range had {
@@ -229,8 +229,8 @@ func managedKeys(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 			out = append(out, key)
 		}
 	}
-	if of == lifecycle.Machines && ownsNameLabel(m) {
-		out = append(out, labelKeyPrefix+lifecycle.NameLabel)
+	if of == targetstate.Machines && ownsNameLabel(m) {
+		out = append(out, labelKeyPrefix+targetstate.NameLabel)
 	}
 	slices.Sort(out)
 	return out
@@ -242,7 +242,7 @@ const labelKeyPrefix = "label "
 // ownsNameLabel reports whether Fairlead is the only field manager of the Machine's
 // loadbalancer.cluster.x-k8s.io/name label.
 func ownsNameLabel(m *unstructured.Unstructured) bool {
-	if _, has := m.GetLabels()[lifecycle.NameLabel]; !has {
+	if _, has := m.GetLabels()[targetstate.NameLabel]; !has {
 		return false
 	}
 	ours := false
@@ -255,7 +255,7 @@ func ownsNameLabel(m *unstructured.Unstructured) bool {
 		if by.FieldsV1 == nil || json.Unmarshal(by.FieldsV1.GetRawBytes(), &fields) != nil {
 			continue
 		}
-		if _, owns := fields.Metadata.Labels["f:"+lifecycle.NameLabel]; owns {
+		if _, owns := fields.Metadata.Labels["f:"+targetstate.NameLabel]; owns {
 			if by.Manager != kube.FieldManager {
 				return false
 			}
@@ -270,9 +270,9 @@ func ownsNameLabel(m *unstructured.Unstructured) bool {
 func removeMetadata(ctx context.Context, h *inspect.Hub, m *cleanupItem) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := m.DeepCopy()
-		if m.kind == lifecycle.Machines && ownsNameLabel(m.Unstructured) {
+		if m.kind == targetstate.Machines && ownsNameLabel(m.Unstructured) {
 			labels := maps.Clone(next.GetLabels())
-			delete(labels, lifecycle.NameLabel)
+			delete(labels, targetstate.NameLabel)
 			next.SetLabels(labels)
 		}
 		next.SetAnnotations(m.kind.Strip(m.GetAnnotations()))

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -19,7 +19,7 @@ import (
 
 // withHook adds the deletion hook and state annotations for the LoadBalancer "api".
 func withHook(annotations map[string]string) map[string]string {
-	return lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: lifecycle.Active, Hook: true}, "", false)
+	return targetstate.Annotate(annotations, "api", targetstate.Decision{State: targetstate.Active, Hook: true}, "", false)
 }
 
 func leaderLease(holder string, ago time.Duration) *coordinationv1.Lease {
@@ -75,7 +75,7 @@ func TestManagerCleanup(t *testing.T) {
 				if err := h.Client.Get(t.Context(), client.ObjectKeyFromObject(have), have); err != nil {
 					t.Fatal(err)
 				}
-				if carries := len(managedKeys(lifecycle.Machines, have)) > 0; carries == (m.State == Done) {
+				if carries := len(managedKeys(targetstate.Machines, have)) > 0; carries == (m.State == Done) {
 					t.Errorf("state of %s is %s, but its annotations are %v", m.Name, m.State, have.GetAnnotations())
 				}
 				if m.Name == "m1" && have.GetAnnotations()["example.com/x"] != "y" {
@@ -107,19 +107,19 @@ func TestManagedKeysRespectsLabelOwnership(t *testing.T) {
 	} {
 		m := clitest.ClusterAPIObject("Machine", "m", nil)
 		if c.label {
-			m.SetLabels(map[string]string{lifecycle.NameLabel: "api"})
+			m.SetLabels(map[string]string{targetstate.NameLabel: "api"})
 		}
 		fields := []metav1.ManagedFieldsEntry{{Manager: "other", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{}}`)}, {Manager: "empty"}}
 		for _, who := range c.by {
-			fields = append(fields, metav1.ManagedFieldsEntry{Manager: who, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:` + lifecycle.NameLabel + `":{}}}}`)})
+			fields = append(fields, metav1.ManagedFieldsEntry{Manager: who, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:` + targetstate.NameLabel + `":{}}}}`)})
 		}
 		m.SetManagedFields(fields)
-		if got := managedKeys(lifecycle.Machines, m); (len(got) == 1 && got[0] == labelKeyPrefix+lifecycle.NameLabel) != c.want || !c.want && len(got) > 0 {
+		if got := managedKeys(targetstate.Machines, m); (len(got) == 1 && got[0] == labelKeyPrefix+targetstate.NameLabel) != c.want || !c.want && len(got) > 0 {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 	m := clitest.ClusterAPIObject("Machine", "m", withHook(nil))
-	if got, want := managedKeys(lifecycle.Machines, m), slices.Sorted(maps.Keys(withHook(nil))); !slices.Equal(got, want) {
+	if got, want := managedKeys(targetstate.Machines, m), slices.Sorted(maps.Keys(withHook(nil))); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

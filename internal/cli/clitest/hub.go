@@ -6,7 +6,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -58,13 +58,13 @@ func ClusterAPIObject(kind, name string, annotations map[string]string) *unstruc
 	u.SetNamespace("clusters")
 	u.SetName(name)
 	u.SetAnnotations(annotations)
-	u.SetLabels(map[string]string{lifecycle.ClusterNameLabel: "prod"})
+	u.SetLabels(map[string]string{targetstate.ClusterNameLabel: "prod"})
 	return u
 }
 
 // NodeNamed returns a Node with the given load balancer status annotation.
 func NodeNamed(name, status string) *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{lifecycle.StatusAnnotation: status, "example.com/x": "y"}}}
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{targetstate.StatusAnnotation: status, "example.com/x": "y"}}}
 }
 
 // GetNode reads a Node from h.

@@ -8,7 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/cli/check"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 	"github.com/spf13/cobra"
 )
 

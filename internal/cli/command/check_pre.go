@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/check"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/install"
-	"fairlead.dev/fairlead/internal/platform"
+	"fairlead.dev/fairlead/internal/kube/minversion"
 	"github.com/spf13/cobra"
 )
 
@@ -21,9 +21,9 @@ func (o *checkFlags) runPre(cmd *cobra.Command) (passed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	role := platform.Hub
+	role := minversion.Hub
 	if o.hasTenantCluster() {
-		role = platform.Tenant
+		role = minversion.Tenant
 	}
 
 	ctx, cancel := o.queryContext()
@@ -38,7 +38,7 @@ func (o *checkFlags) runPre(cmd *cobra.Command) (passed bool, err error) {
 // checkBeforeJoin fails if a cluster cannot be a tenant. It only warns about checks that could not
 // run, so that an unrelated API does not block an upgrade of the agent.
 func checkBeforeJoin(ctx context.Context, cluster *install.Cluster, progress func(string)) error {
-	r, err := check.Pre(ctx, cluster.Client, cluster.Config, platform.Tenant)
+	r, err := check.Pre(ctx, cluster.Client, cluster.Config, minversion.Tenant)
 	if r == nil {
 		return err
 	}

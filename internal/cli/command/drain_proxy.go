@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"github.com/spf13/cobra"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
-	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/install"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/util/version"
 	"github.com/spf13/cobra"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 	"github.com/spf13/cobra"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
 
@@ -44,7 +44,7 @@ func newTraffic(s telemetry.Snapshot) *traffic {
 		t.proxies[p.Name] = p.Rates
 	}
 	if !t.complete {
-		t.Notice = "Traffic data is incomplete: no reports from " + diag.List(t.missing, output.MaxListedNames)
+		t.Notice = "Traffic data is incomplete: no reports from " + diagnostic.List(t.missing, output.MaxListedNames)
 	}
 	return t
 }

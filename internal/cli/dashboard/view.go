@@ -16,11 +16,11 @@ import (
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/cli/status"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/telemetry/origin"
-	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 )
@@ -167,7 +167,7 @@ func (*snapshot) Load(p status.ProxyLine) string {
 
 // HostAddresses lists the first addresses of a proxy's host.
 func (s *snapshot) HostAddresses(p status.ProxyLine) string {
-	return diag.List(s.Objects.Proxy(p.Name).Spec.Addresses, output.MaxListedNames)
+	return diagnostic.List(s.Objects.Proxy(p.Name).Spec.Addresses, output.MaxListedNames)
 }
 
 // AnnouncedAddresses lists the first addresses for which a proxy answers ARP or NDP requests.
@@ -175,7 +175,7 @@ func (s *snapshot) AnnouncedAddresses(p status.ProxyLine) string {
 	if p.Announced == nil {
 		return ""
 	}
-	return diag.List(s.announced[p.Name], output.MaxListedNames)
+	return diagnostic.List(s.announced[p.Name], output.MaxListedNames)
 }
 
 // link returns the path of the page for "Kind name" or "Kind namespace/name", or "" if it has none.

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // Targets selects the targets to drain in one hub namespace.
@@ -96,7 +96,7 @@ func (t Targets) find(o *inspect.Objects) ([]targetRef, error) {
 		if of := generatedFrom(g); of != "" {
 			fix = annotateHint(of, t.Namespace, t.Target)
 		}
-		return nil, fmt.Errorf("%w %s: not found in spec.targets (available: %s)%s", ErrCannotDrain, t, diag.List(targetNames(g), output.MaxListedNames), fix)
+		return nil, fmt.Errorf("%w %s: not found in spec.targets (available: %s)%s", ErrCannotDrain, t, diagnostic.List(targetNames(g), output.MaxListedNames), fix)
 	}
 	return []targetRef{{g, i}}, nil
 }
@@ -149,13 +149,13 @@ func (d *Result) UpdateProgress(o *inspect.Objects) {
 		}
 	}
 	if len(lost) > 0 {
-		messages = append(messages, diag.List(lost, output.MaxListedNames)+": removed from the TargetGroup in the hub, so open connections are no longer reported")
+		messages = append(messages, diagnostic.List(lost, output.MaxListedNames)+": removed from the TargetGroup in the hub, so open connections are no longer reported")
 	}
 	switch {
 	case d.State == Draining:
-		d.Message = diag.List(messages, output.MaxListedNames)
+		d.Message = diagnostic.List(messages, output.MaxListedNames)
 	case len(lost) > 0:
-		d.State, d.Message = Unknown, diag.List(messages, output.MaxListedNames)
+		d.State, d.Message = Unknown, diagnostic.List(messages, output.MaxListedNames)
 		d.Fix = "Before you shut down the host, check it for open connections or wait for the drain timeout."
 	default:
 		d.Message = "no proxy has open connections"

@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -23,8 +23,8 @@ import (
 
 // generatedFrom returns the kind (Machine or Node) from which the manager generates g, or "" if g
 // is not generated. The manager reverts edits to generated groups.
-func generatedFrom(g *v1alpha1.TargetGroup) rules.Kind {
-	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
+func generatedFrom(g *v1alpha1.TargetGroup) targetstate.Kind {
+	return targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
 }
 
 // ReadMachines adds to o the Machines or Nodes from which the targets are generated, if any. For
@@ -35,7 +35,7 @@ func ReadMachines(ctx context.Context, h *inspect.Hub, o *inspect.Objects, t Tar
 		return err
 	}
 	of := generatedFrom(refs[0].group)
-	if of == rules.Nodes {
+	if of == targetstate.Nodes {
 		all, err := h.ReadAll(ctx)
 		if err != nil {
 			return err
@@ -59,7 +59,7 @@ func ReadMachines(ctx context.Context, h *inspect.Hub, o *inspect.Objects, t Tar
 			x := &p.group.Spec.Targets[p.index]
 			return fmt.Errorf("%w %s: the TargetGroup is generated from %ss, but there is no %s %s with UID %s; try again shortly", ErrCannotDrain, t, of, of, qualifiedName(of, t.Namespace, x.Name), x.UID)
 		}
-		if of == rules.Nodes {
+		if of == targetstate.Nodes {
 			continue
 		}
 		if o.PauseReasons[m.GetUID()], err = h.PauseReason(ctx, m, ofCluster); err != nil {
@@ -70,16 +70,16 @@ func ReadMachines(ctx context.Context, h *inspect.Hub, o *inspect.Objects, t Tar
 }
 
 // qualifiedName returns namespace/name for a Machine and name for a Node.
-func qualifiedName(of rules.Kind, namespace, name string) string {
-	if of == rules.Nodes {
+func qualifiedName(of targetstate.Kind, namespace, name string) string {
+	if of == targetstate.Nodes {
 		return name
 	}
 	return namespace + "/" + name
 }
 
 // resolveKind returns the served GroupVersionKind of Machines or Nodes.
-func resolveKind(h *inspect.Hub, of rules.Kind) (schema.GroupVersionKind, error) {
-	if of == rules.Nodes {
+func resolveKind(h *inspect.Hub, of targetstate.Kind) (schema.GroupVersionKind, error) {
+	if of == targetstate.Nodes {
 		return corev1.SchemeGroupVersion.WithKind("Node"), nil
 	}
 	kind, err := contract.ServedKind(h.Client.RESTMapper(), "Machine")
@@ -93,13 +93,13 @@ func resolveKind(h *inspect.Hub, of rules.Kind) (schema.GroupVersionKind, error)
 }
 
 // listMachines lists the Machines in a namespace, or all Nodes.
-func listMachines(ctx context.Context, h *inspect.Hub, of rules.Kind, namespace string) ([]*unstructured.Unstructured, error) {
+func listMachines(ctx context.Context, h *inspect.Hub, of targetstate.Kind, namespace string) ([]*unstructured.Unstructured, error) {
 	kind, err := resolveKind(h, of)
 	if err != nil {
 		return nil, err
 	}
 	resource, where := "machines", client.ListOption(client.InNamespace(namespace))
-	if of == rules.Nodes {
+	if of == targetstate.Nodes {
 		resource, where = "nodes", client.InNamespace("")
 	}
 	page := &unstructured.UnstructuredList{}
@@ -108,7 +108,7 @@ func listMachines(ctx context.Context, h *inspect.Hub, of rules.Kind, namespace 
 	out, err := inspect.List(ctx, h, o, resource, page, func(l *unstructured.UnstructuredList) []unstructured.Unstructured { return l.Items }, where)
 	switch {
 	case err != nil || !o.IsForbidden(resource):
-	case of == rules.Nodes:
+	case of == targetstate.Nodes:
 		err = errors.New("no permission to list Nodes; use a cluster administrator's kubeconfig")
 	default:
 		err = fmt.Errorf("no permission to list Machines in namespace %s; use a cluster administrator's kubeconfig", namespace)
@@ -140,7 +140,7 @@ func withRelatedTargets(o *inspect.Objects, refs []targetRef) []targetRef {
 		for _, g := range o.TargetGroups {
 			for i := range g.Spec.Targets {
 				other := targetRef{g, i}
-				if generatedFrom(g) == of && (of == rules.Nodes || g.Namespace == p.group.Namespace) && g.Spec.Targets[i].UID == p.group.Spec.Targets[p.index].UID && !slices.Contains(out, other) {
+				if generatedFrom(g) == of && (of == targetstate.Nodes || g.Namespace == p.group.Namespace) && g.Spec.Targets[i].UID == p.group.Spec.Targets[p.index].UID && !slices.Contains(out, other) {
 					out = append(out, other)
 				}
 			}
@@ -171,7 +171,7 @@ func machineDrainBlocker(o *inspect.Objects, p targetRef) string {
 		return ""
 	}
 	switch l := p.group.Labels[v1alpha1.LabelLoadBalancerName]; of.StateIn(m.GetAnnotations(), of.Key(p.group.Namespace, l)) {
-	case rules.Disabled, rules.Removed:
+	case targetstate.Disabled, targetstate.Removed:
 		return ""
 	default:
 		return fmt.Sprintf("%s: waiting for the manager to confirm removal from LoadBalancer %s", m.GetName(), l)
@@ -203,7 +203,7 @@ func disableMachines(ctx context.Context, h *inspect.Hub, refs []targetRef, undo
 func disableMachine(ctx context.Context, h *inspect.Hub, kind schema.GroupVersionKind, p targetRef, undo bool) (blocker string, err error) {
 	t, of := &p.group.Spec.Targets[p.index], generatedFrom(p.group)
 	key := types.NamespacedName{Namespace: p.group.Namespace, Name: t.Name}
-	if of == rules.Nodes {
+	if of == targetstate.Nodes {
 		key.Namespace = ""
 	}
 	m := &unstructured.Unstructured{}
@@ -231,7 +231,7 @@ func disableMachine(ctx context.Context, h *inspect.Hub, kind schema.GroupVersio
 	})
 	name := qualifiedName(of, key.Namespace, key.Name)
 	switch {
-	case apierrors.IsForbidden(err) && of == rules.Nodes:
+	case apierrors.IsForbidden(err) && of == targetstate.Nodes:
 		return "", fmt.Errorf("annotating Node %s: %w; use a cluster administrator's kubeconfig", name, err)
 	case apierrors.IsForbidden(err):
 		return "", fmt.Errorf("annotating Machine %s: %w; use a cluster administrator's kubeconfig", name, err)
@@ -244,7 +244,7 @@ func disableMachine(ctx context.Context, h *inspect.Hub, kind schema.GroupVersio
 		return "", nil
 	case m.GetDeletionTimestamp() != nil:
 		return fmt.Sprintf("%s %s is being deleted", of, t.Name), nil
-	case of == rules.Nodes:
+	case of == targetstate.Nodes:
 		return "", nil
 	}
 	blocker, err = h.PauseReason(ctx, m, map[types.NamespacedName]string{})
@@ -259,7 +259,7 @@ func disableMachine(ctx context.Context, h *inspect.Hub, kind schema.GroupVersio
 func isReportedDisabled(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 	of := generatedFrom(g)
 	switch of.StateIn(m.GetAnnotations(), of.Key(g.Namespace, g.Labels[v1alpha1.LabelLoadBalancerName])) {
-	case rules.Disabling, rules.Disabled:
+	case targetstate.Disabling, targetstate.Disabled:
 		return true
 	}
 	return false
@@ -270,8 +270,8 @@ func explainHint(g *v1alpha1.TargetGroup) string {
 }
 
 // annotateHint explains how to disable a Machine or Node that is not a target yet.
-func annotateHint(of rules.Kind, namespace, name string) string {
-	if of == rules.Nodes {
+func annotateHint(of targetstate.Kind, namespace, name string) string {
+	if of == targetstate.Nodes {
 		return fmt.Sprintf(". To disable a Node that is not a target yet, run: kubectl annotate node %s %s=%s", name, clusterv1.DisabledAnnotation, disabledValue)
 	}
 	return fmt.Sprintf(". To disable a Machine that is not a target yet, run: kubectl annotate machine %s -n %s %s=%s", name, namespace, clusterv1.DisabledAnnotation, disabledValue)

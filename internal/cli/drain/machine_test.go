@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -20,8 +20,8 @@ import (
 )
 
 // machineNamed returns a Machine annotated with its state as a target of the LoadBalancer "api".
-func machineNamed(name string, state lifecycle.State, annotations map[string]string) *unstructured.Unstructured {
-	m := clitest.ClusterAPIObject("Machine", name, lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: state, Hook: true}, "", false))
+func machineNamed(name string, state targetstate.State, annotations map[string]string) *unstructured.Unstructured {
+	m := clitest.ClusterAPIObject("Machine", name, targetstate.Annotate(annotations, "api", targetstate.Decision{State: state, Hook: true}, "", false))
 	m.SetUID(types.UID("uid-" + name))
 	return m
 }
@@ -63,7 +63,7 @@ func annotationsOf(t *testing.T, h *inspect.Hub, name string) map[string]string 
 // TargetGroup unchanged.
 func TestDrainAnnotatesMachines(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
-	h := clitest.FakeHub(t, clitest.ClusterAPIKinds(), group, groupOfMachines("apps", "m1"), clitest.ClusterAPIObject("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil), machineNamed("m2", lifecycle.Active, nil))
+	h := clitest.FakeHub(t, clitest.ClusterAPIKinds(), group, groupOfMachines("apps", "m1"), clitest.ClusterAPIObject("Cluster", "prod", nil), machineNamed("m1", targetstate.Active, nil), machineNamed("m2", targetstate.Active, nil))
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
 	d, err := plan(t, h, one)
 	if err != nil || d.RejectIfUnsafe() || strings.Join(d.Groups, " ") != "clusters/api-targets-0 clusters/apps-targets-0" || len(d.Targets) != 2 {
@@ -101,7 +101,7 @@ func TestDrainAnnotatesMachines(t *testing.T) {
 func TestDrainRejectsMissingOrPausedMachines(t *testing.T) {
 	group := groupOfMachines("api", "m1")
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
-	prod, m1 := clitest.ClusterAPIObject("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil)
+	prod, m1 := clitest.ClusterAPIObject("Cluster", "prod", nil), machineNamed("m1", targetstate.Active, nil)
 	another := m1.DeepCopy()
 	another.SetUID("another")
 	for name, c := range map[string]struct {
@@ -122,9 +122,9 @@ func TestDrainRejectsMissingOrPausedMachines(t *testing.T) {
 	}
 	paused := map[string]string{clusterv1.PausedAnnotation: ""}
 	for name, objects := range map[string][]client.Object{
-		"Machine paused":      {prod, machineNamed("m1", lifecycle.Active, paused)},
+		"Machine paused":      {prod, machineNamed("m1", targetstate.Active, paused)},
 		"Cluster paused":      {clitest.ClusterAPIObject("Cluster", "prod", paused), m1},
-		"Machine being moved": {prod, machineNamed("m1", lifecycle.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
+		"Machine being moved": {prod, machineNamed("m1", targetstate.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
 		"Cluster being moved": {clitest.ClusterAPIObject("Cluster", "prod", map[string]string{clusterv1.MoveAnnotation: ""}), m1},
 	} {
 		d, err := plan(t, clitest.FakeHub(t, clitest.ClusterAPIKinds(), append(objects, group)...), one)
@@ -142,13 +142,13 @@ func TestUndoReportsWhyMachineStaysDrained(t *testing.T) {
 		}
 		return out
 	}
-	leaving := machineNamed("m1", lifecycle.Disabled, disabled())
+	leaving := machineNamed("m1", targetstate.Disabled, disabled())
 	now := metav1.Now()
 	leaving.SetDeletionTimestamp(&now)
 	leaving.SetFinalizers([]string{"a"})
 	for want, m := range map[string]*unstructured.Unstructured{
 		"Machine m1 is being deleted":                             leaving,
-		"Machine m1 stays drained for now: the Machine is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
+		"Machine m1 stays drained for now: the Machine is paused": machineNamed("m1", targetstate.Disabled, disabled(clusterv1.PausedAnnotation)),
 	} {
 		group := groupOfMachines("api", "m1")
 		h := clitest.FakeHub(t, clitest.ClusterAPIKinds(), group, clitest.ClusterAPIObject("Cluster", "prod", nil), m)
@@ -163,8 +163,8 @@ func TestUndoReportsWhyMachineStaysDrained(t *testing.T) {
 // A new drain waits until the status of the previous one is cleared.
 func TestMachineDrainProgress(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
-	m1 := machineNamed("m1", lifecycle.Active, nil)
-	o := &inspect.Objects{TargetGroups: []*v1alpha1.TargetGroup{group}, Machines: []*unstructured.Unstructured{m1, machineNamed("m2", lifecycle.Active, nil)}}
+	m1 := machineNamed("m1", targetstate.Active, nil)
+	o := &inspect.Objects{TargetGroups: []*v1alpha1.TargetGroup{group}, Machines: []*unstructured.Unstructured{m1, machineNamed("m2", targetstate.Active, nil)}}
 	d, err := Plan(o, Targets{Namespace: "clusters", Group: group.Name, Target: "m1"})
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestMachineDrainProgress(t *testing.T) {
 		{func() {
 			group.Status.Targets[0].State, group.Status.Targets[0].OpenConnections = inspect.TargetDrained, 0
 		}, Draining, "m1: waiting for the manager to confirm removal from LoadBalancer api"},
-		{func() { o.Machines[0] = machineNamed("m1", lifecycle.Disabled, nil) }, Drained, "no proxy has open connections"},
+		{func() { o.Machines[0] = machineNamed("m1", targetstate.Disabled, nil) }, Drained, "no proxy has open connections"},
 		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, Unknown, "removed from the TargetGroup"},
 	} {
 		step.do()
@@ -192,7 +192,7 @@ func TestMachineDrainProgress(t *testing.T) {
 		}
 	}
 
-	h := clitest.FakeHub(t, clitest.ClusterAPIKinds(), groupOfMachines("api", "m1"), machineNamed("m1", lifecycle.Disabled, nil))
+	h := clitest.FakeHub(t, clitest.ClusterAPIKinds(), groupOfMachines("api", "m1"), machineNamed("m1", targetstate.Disabled, nil))
 	ctx, cancel := context.WithTimeout(t.Context(), 3*pollInterval)
 	defer cancel()
 	_, err = Apply(ctx, h, Targets{Namespace: "clusters", Group: "api-targets-0", Target: "m1"}, false)

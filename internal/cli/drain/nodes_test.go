@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -51,7 +51,7 @@ func TestDrainOfNodes(t *testing.T) {
 	// Simulate the manager reporting progress in the Node's status annotation.
 	out := func(status string) *inspect.Objects {
 		n := clitest.GetNode(t, h, "n1")
-		n.Annotations[lifecycle.StatusAnnotation] = status
+		n.Annotations[targetstate.StatusAnnotation] = status
 		if err := h.Client.Update(t.Context(), n); err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestDrainOfNodes(t *testing.T) {
 			}
 			o.TargetGroups = append(o.TargetGroups, g)
 		}
-		if o.Machines, err = listMachines(t.Context(), h, lifecycle.Nodes, "blue"); err != nil {
+		if o.Machines, err = listMachines(t.Context(), h, targetstate.Nodes, "blue"); err != nil {
 			t.Fatal(err)
 		}
 		return o

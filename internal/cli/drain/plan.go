@@ -11,9 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // Plan computes how draining the targets would affect each LoadBalancer.
@@ -187,15 +187,15 @@ func (d *Result) RejectIfUnsafe() bool {
 	}
 	var reason []string
 	if len(unknown) > 0 {
-		reason = append(reason, fmt.Sprintf("cannot verify that %s has another healthy target: %s", diag.List(unknown, output.MaxListedNames), unknownReason))
+		reason = append(reason, fmt.Sprintf("cannot verify that %s has another healthy target: %s", diagnostic.List(unknown, output.MaxListedNames), unknownReason))
 		d.Fix = "Make sure that a proxy is running, and retry with a hub administrator's kubeconfig. To drain anyway and risk failed connections, use --force."
 	}
 	if len(withoutTargets) > 0 {
-		reason = slices.Insert(reason, 0, "no healthy target would remain for "+diag.List(withoutTargets, output.MaxListedNames))
+		reason = slices.Insert(reason, 0, "no healthy target would remain for "+diagnostic.List(withoutTargets, output.MaxListedNames))
 		d.Fix = "Add targets or fix the unhealthy ones first. To drain anyway and let new connections fail, use --force."
 	}
 	if len(d.pausedMachines) > 0 {
-		reason = append(reason, "the manager does not drain Machines that are paused or being moved to another management cluster: "+diag.List(d.pausedMachines, output.MaxListedNames))
+		reason = append(reason, "the manager does not drain Machines that are paused or being moved to another management cluster: "+diagnostic.List(d.pausedMachines, output.MaxListedNames))
 		if len(withoutTargets) == 0 {
 			d.Fix = "Unpause the Machines or finish the move first. With --force, the drain starts once the Machines are unpaused."
 		}

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -58,7 +58,7 @@ func PlanProxy(o *inspect.Objects, name string, force bool) (*ProxyResult, error
 	case !view.Live && view.OutOfService:
 		d.State, d.Message = Drained, "the proxy is out of service"
 	case !view.Live:
-		d.Message = diag.UnreachableProxies(name)
+		d.Message = diagnostic.UnreachableProxies(name)
 	case p.ExternalTraffic() == v1alpha1.ExternalRequired:
 		d.Message = "the external load balancers keep this proxy, because no other can replace it"
 	case p.ExternalTraffic() == v1alpha1.ExternalLeaving:

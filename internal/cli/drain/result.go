@@ -1,7 +1,7 @@
 package drain
 
 import (
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -25,7 +25,7 @@ type Result struct {
 	tracked []trackedTarget
 	// sourceKind is Machine or Node if the manager generates the targets from those objects.
 	// pausedMachines has a message for each Machine that is paused and so cannot be drained.
-	sourceKind     rules.Kind
+	sourceKind     targetstate.Kind
 	pausedMachines []string
 }
 

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -176,7 +176,7 @@ func (d *Result) Wait(ctx context.Context, hub *inspect.Hub, t Targets, interval
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	last, namespace := "", t.Namespace
-	if d.sourceKind == rules.Nodes {
+	if d.sourceKind == targetstate.Nodes {
 		namespace = "" // LoadBalancers in any namespace can use a Node.
 	}
 	for {

@@ -11,13 +11,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
 // ParseAddress parses an IP address or the name of an Address object.
@@ -177,7 +177,7 @@ func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 		r.Message, r.Fix = "no AddressPool contains this address", "To make the address available, add it to spec.ranges of an AddressPool."
 		return r
 	}
-	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
+	p := slices.MinFunc(pools, tenancy.CompareAge[*v1alpha1.AddressPool])
 	r.State, r.Reason, r.Message = output.OK, "", fmt.Sprintf("the address is in pool %s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing)
 	if c := inspect.CurrentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
 		// An AddressPool that is not ready is only a warning, because allocated addresses keep working.
@@ -243,7 +243,7 @@ func holderNames(entry *v1alpha1.Address) string {
 	if len(names) == 0 {
 		return "<none>"
 	}
-	return diag.List(names, output.MaxListedNames)
+	return diagnostic.List(names, output.MaxListedNames)
 }
 
 // holdersStage reports whether each LoadBalancer that holds the address is programmed.
@@ -314,7 +314,7 @@ func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) out
 
 // conflictEvidence lists the ports of address a that proxy v rejected or serves for the wrong
 // LoadBalancer.
-func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []output.Evidence {
+func conflictEvidence(v *proxystate.Proxy, a netip.Addr, entry *v1alpha1.Address) []output.Evidence {
 	out := claimEvidence(v, a)
 	for namespace, report := range v.Reports {
 		for _, f := range report.Rejected {
@@ -329,7 +329,7 @@ func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []out
 
 // claimEvidence lists the LoadBalancers for which proxy v still serves address a although the hub
 // has no record of that allocation, for example after a restore.
-func claimEvidence(v *ack.Proxy, a netip.Addr) []output.Evidence {
+func claimEvidence(v *proxystate.Proxy, a netip.Addr) []output.Evidence {
 	var out []output.Evidence
 	add := func(namespace string, s v1alpha1.AddressClaim) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {

@@ -7,16 +7,16 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // targetReport is one proxy's report entry for a target.
 type targetReport struct {
-	proxy *ack.Proxy
+	proxy *proxystate.Proxy
 	entry *v1alpha1.ReportedTarget
 }
 
@@ -73,7 +73,7 @@ func checksStage(o *inspect.Objects, g *v1alpha1.TargetGroup, i int) output.Stag
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.Evidence = append(r.Evidence, output.Evidence{State: output.OK, Text: "the Node fails these Service-specific health checks, which is expected for a Service that has no Pod on the Node: " + diag.List(others, output.MaxListedNames)})
+		r.Evidence = append(r.Evidence, output.Evidence{State: output.OK, Text: "the Node fails these Service-specific health checks, which is expected for a Service that has no Pod on the Node: " + diagnostic.List(others, output.MaxListedNames)})
 	}
 	live := 0
 	for _, v := range inspect.ProxyViews(o, "") {

@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/cli/output"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
@@ -20,13 +20,13 @@ func machinesStages(l *clusterv1.LoadBalancer) []output.Stage {
 		return nil
 	}
 	r := output.Stage{Name: "machines"}
-	if translate.KindOf(l) == rules.Nodes {
+	if translate.KindOf(l) == targetstate.Nodes {
 		r.Name = "nodes"
 	}
 	r.FromCondition(c, output.Warning) // Existing targets keep serving when the sync fails.
 	all := 0
 	for i := range l.Status.Targets {
-		if rules.State(l.Status.Targets[i].State) != rules.Removed {
+		if targetstate.State(l.Status.Targets[i].State) != targetstate.Removed {
 			all++
 		}
 	}
@@ -51,12 +51,12 @@ func machinesStages(l *clusterv1.LoadBalancer) []output.Stage {
 
 // stateOfMachine maps a target's lifecycle state to a display state.
 func stateOfMachine(t *clusterv1.TargetStatus) output.State {
-	switch rules.State(t.State) {
-	case rules.Active:
+	switch targetstate.State(t.State) {
+	case targetstate.Active:
 		return output.OK
-	case rules.Unhealthy:
+	case targetstate.Unhealthy:
 		return output.Broken
-	case rules.Disabled, rules.Removed:
+	case targetstate.Disabled, targetstate.Removed:
 		return output.Skipped
 	}
 	return output.Waiting

@@ -5,11 +5,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/cli/inspect"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -38,7 +38,7 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 		attached: map[types.NamespacedName][]lb.Attachment{},
 		merged:   map[types.NamespacedName]map[uint16][]*lb.Host{},
 	}
-	delegations := policy.Delegate(slices.Values(o.Tenants), slices.Values(o.Classes))
+	delegations := tenancy.Delegate(slices.Values(o.Tenants), slices.Values(o.Classes))
 	budgets := map[budgetKey][]*v1alpha1.Route{}
 	for _, r := range o.Routes {
 		if !slices.Contains(namespaces, r.Namespace) {
@@ -51,7 +51,7 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 			continue
 		}
 
-		model, problems := translate.Route(r, class, o.TenantOf(r.Namespace), func() policy.Delegations { return delegations })
+		model, problems := translate.Route(r, class, o.TenantOf(r.Namespace), func() tenancy.Delegations { return delegations })
 		m.routes[r] = servedRoute{Verdict: budget.Verdict{Route: model}, problems: problems}
 		key := budgetKey{namespace: r.Namespace, class: class.Name}
 		if class.Spec.Proxy != nil {

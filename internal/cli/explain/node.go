@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -192,10 +192,10 @@ func usedByStage(o *inspect.Objects, g *v1alpha1.TargetGroup) output.Stage {
 		}
 	}
 	if len(names) > 0 {
-		parts = append(parts, output.Count(len(names), "LoadBalancer")+": "+diag.List(names, output.MaxListedNames))
+		parts = append(parts, output.Count(len(names), "LoadBalancer")+": "+diagnostic.List(names, output.MaxListedNames))
 	}
 	if len(routes) > 0 {
-		parts = append(parts, output.Count(len(routes), "Route")+": "+diag.List(routes, output.MaxListedNames))
+		parts = append(parts, output.Count(len(routes), "Route")+": "+diagnostic.List(routes, output.MaxListedNames))
 	}
 	r.Message = cmp.Or(strings.Join(parts, "; "), "no LoadBalancer selects this target")
 	return r

@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -46,7 +46,7 @@ func TraceLoadBalancer(o *inspect.Objects, key types.NamespacedName) *Path {
 	}
 	p, address := &Path{Proxies: proxyHops(o, l)}, addressStage(o, l)
 	for _, a := range l.Status.Addresses {
-		hop := Hop{Name: a.Value, State: address.State, Message: diag.List(ports, output.MaxListedNames)}
+		hop := Hop{Name: a.Value, State: address.State, Message: diagnostic.List(ports, output.MaxListedNames)}
 		if a.Pool != "" {
 			hop.Detail = "pool " + a.Pool
 		}
@@ -91,7 +91,7 @@ func TraceRoute(o *inspect.Objects, key types.NamespacedName) *Path {
 }
 
 func routeHosts(r *v1alpha1.Route) string {
-	return cmp.Or(diag.List(inspect.HostnamesOf(r), output.MaxListedNames), "any host")
+	return cmp.Or(diagnostic.List(inspect.HostnamesOf(r), output.MaxListedNames), "any host")
 }
 
 func findLoadBalancer(o *inspect.Objects, key types.NamespacedName) *clusterv1.LoadBalancer {

@@ -5,9 +5,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -112,7 +112,7 @@ func onProxies(n int) string {
 
 // proxyEvidence reports the state of l on one proxy. programmed is true if the manager has
 // confirmed that all live proxies applied l.
-func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, programmed bool) output.Evidence {
+func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *proxystate.Proxy, programmed bool) output.Evidence {
 	state, text, since := inspect.ProxyState(o, v)
 	if state != output.OK {
 		return output.Evidence{State: state, Text: v.Name + ": " + text, Since: since}
@@ -130,9 +130,9 @@ func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, 
 	if programmed {
 		return output.Evidence{State: output.OK, Text: v.Name + ": serving, " + text}
 	}
-	version, err := ack.ParseVersion(l.ResourceVersion)
-	if err == nil && v.Applied[ack.LoadBalancers] >= version {
-		return output.Evidence{State: output.OK, Text: fmt.Sprintf("%s: up to date: the proxy has applied resource version %d, which includes the LoadBalancer's latest change (%d)", v.Name, v.Applied[ack.LoadBalancers], version)}
+	version, err := proxystate.ParseVersion(l.ResourceVersion)
+	if err == nil && v.Applied[proxystate.LoadBalancers] >= version {
+		return output.Evidence{State: output.OK, Text: fmt.Sprintf("%s: up to date: the proxy has applied resource version %d, which includes the LoadBalancer's latest change (%d)", v.Name, v.Applied[proxystate.LoadBalancers], version)}
 	}
-	return output.Evidence{State: output.Waiting, Text: fmt.Sprintf("%s: not up to date: the proxy has applied resource version %d, but the LoadBalancer's latest change is %s", v.Name, v.Applied[ack.LoadBalancers], l.ResourceVersion)}
+	return output.Evidence{State: output.Waiting, Text: fmt.Sprintf("%s: not up to date: the proxy has applied resource version %d, but the LoadBalancer's latest change is %s", v.Name, v.Applied[proxystate.LoadBalancers], l.ResourceVersion)}
 }

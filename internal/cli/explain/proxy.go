@@ -9,11 +9,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -69,29 +69,29 @@ func registeredStage(o *inspect.Objects, p *v1alpha1.Proxy) output.Stage {
 }
 
 // appliedStage compares the proxy's applied resource versions with the hub's objects.
-func appliedStage(o *inspect.Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage {
+func appliedStage(o *inspect.Objects, p *v1alpha1.Proxy, v *proxystate.Proxy) output.Stage {
 	r := output.Stage{Name: "applied", State: output.OK, Message: fmt.Sprintf("the proxy serves %s and has applied changes up to these resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
-		output.Count(int(p.Status.Frontends), "port"), v.Applied[ack.LoadBalancers], v.Applied[ack.TargetGroups], v.Applied[ack.Addresses])}
+		output.Count(int(p.Status.Frontends), "port"), v.Applied[proxystate.LoadBalancers], v.Applied[proxystate.TargetGroups], v.Applied[proxystate.Addresses])}
 	newer := 0
-	classes := policy.ClassesByPool(slices.Values(o.Classes))
-	tenants := policy.TenantsByNamespace(slices.Values(o.Tenants))
-	behind := func(o metav1.Object, applied ack.Version) {
+	classes := tenancy.ClassesByPool(slices.Values(o.Classes))
+	tenants := tenancy.TenantsByNamespace(slices.Values(o.Tenants))
+	behind := func(o metav1.Object, applied proxystate.Version) {
 		if t := tenants[o.GetNamespace()]; t != nil && !classes.Allows(t, v.Pool) {
 			return // The proxy does not watch the Tenants of other pools.
 		}
-		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > applied {
+		if version, err := proxystate.ParseVersion(o.GetResourceVersion()); err == nil && version > applied {
 			newer++
 		}
 	}
 	for _, l := range o.LoadBalancers {
-		behind(l, v.Applied[ack.LoadBalancers])
+		behind(l, v.Applied[proxystate.LoadBalancers])
 	}
 	for _, g := range o.TargetGroups {
-		behind(g, v.Applied[ack.TargetGroups])
+		behind(g, v.Applied[proxystate.TargetGroups])
 	}
 	for _, a := range o.Addresses {
 		if a.Spec.ProxyPool == v.Pool {
-			behind(a, v.Applied[ack.Addresses])
+			behind(a, v.Applied[proxystate.Addresses])
 		}
 	}
 	if newer > 0 {
@@ -100,13 +100,13 @@ func appliedStage(o *inspect.Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.St
 	}
 	if len(p.Status.UnconfirmedNamespaces) > 0 {
 		r.State = output.Warning
-		r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: fmt.Sprintf("the proxy cannot write ProxyReports in %s (%s), so it is unknown whether it applied changes there", output.Count(len(p.Status.UnconfirmedNamespaces), "namespace"), diag.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))})
+		r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: fmt.Sprintf("the proxy cannot write ProxyReports in %s (%s), so it is unknown whether it applied changes there", output.Count(len(p.Status.UnconfirmedNamespaces), "namespace"), diagnostic.List(p.Status.UnconfirmedNamespaces, output.MaxListedNames))})
 	}
 	return r
 }
 
 // portsStage lists the ports that the proxy reports as rejected or degraded.
-func portsStage(v *ack.Proxy) output.Stage {
+func portsStage(v *proxystate.Proxy) output.Stage {
 	r := output.Stage{Name: "ports", State: output.OK}
 	rejected, degraded, failing := 0, 0, 0
 	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
@@ -153,9 +153,9 @@ func portsStage(v *ack.Proxy) output.Stage {
 
 // proxyTargetsStage lists the targets that a proxy reports as unhealthy, and flags those that no
 // other proxy reports.
-func proxyTargetsStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
+func proxyTargetsStage(o *inspect.Objects, v *proxystate.Proxy) output.Stage {
 	r := output.Stage{Name: "targets", State: output.OK, Message: "no unhealthy targets"}
-	others := slices.DeleteFunc(inspect.ProxyViews(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.OutOfService || !x.Reported })
+	others := slices.DeleteFunc(inspect.ProxyViews(o, v.Pool), func(x *proxystate.Proxy) bool { return x.Name == v.Name || !x.Live || x.OutOfService || !x.Reported })
 	all, alone := map[inspect.TargetID]bool{}, map[inspect.TargetID]bool{}
 	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
 		report := v.Reports[namespace]
@@ -168,7 +168,7 @@ func proxyTargetsStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
 			all[id] = true
 			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, m.Address, m.Check, m.Message))
 			text = o.WithoutAliases(id, text)
-			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return inspect.ReportsUnhealthy(o, x, id) }) {
+			if len(others) > 0 && !slices.ContainsFunc(others, func(x *proxystate.Proxy) bool { return inspect.ReportsUnhealthy(o, x, id) }) {
 				alone[id] = true
 				text += "; only this proxy reports a failure, so check its network path to the target"
 			}
@@ -184,7 +184,7 @@ func proxyTargetsStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
 
 // releasesStage lists the addresses that cannot be reused until proxy v confirms that it stopped
 // serving them.
-func releasesStage(o *inspect.Objects, v *ack.Proxy) output.Stage {
+func releasesStage(o *inspect.Objects, v *proxystate.Proxy) output.Stage {
 	r := output.Stage{Name: "releases", State: output.OK, Message: "the proxy does not block the reuse of any address"}
 	if o.IsForbidden("addresses") {
 		return output.Stage{Name: "releases", State: output.Skipped, Message: o.Cannot("list Addresses")}

@@ -13,9 +13,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -277,7 +277,7 @@ func backendEvidence(o *inspect.Objects, r *v1alpha1.Route, b v1alpha1.RouteBack
 	}
 	e := output.Evidence{State: output.StateIf(len(inactive) > 0, output.Warning), Text: fmt.Sprintf("%s: %d of %d targets are active on port %d", b.Name, len(active), len(active)+len(inactive), b.Port)}
 	if names := slices.Concat(inactive, active); len(names) > 0 {
-		e.Text += ": " + diag.List(names, maxListedTargets)
+		e.Text += ": " + diagnostic.List(names, maxListedTargets)
 	}
 	if len(active) == 0 {
 		e.State = output.Broken
@@ -296,7 +296,7 @@ func routesStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 		if o.ParentOf(r) != (types.NamespacedName{Namespace: l.Namespace, Name: l.Name}) {
 			continue
 		}
-		c, text := inspect.RouteCondition(r), cmp.Or(diag.List(inspect.HostnamesOf(r), output.MaxListedNames), "any host")
+		c, text := inspect.RouteCondition(r), cmp.Or(diagnostic.List(inspect.HostnamesOf(r), output.MaxListedNames), "any host")
 		if c.State != output.OK {
 			text = c.Reason + ": " + c.Message
 		}

@@ -8,8 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -182,9 +182,9 @@ func describeRule(rule *lb.Rule, inherited lb.Features) string {
 	}
 	switch {
 	case len(sources) > 0 && rule.SatisfyAny:
-		text += ", without authentication from " + diag.List(sources, output.MaxListedNames)
+		text += ", without authentication from " + diagnostic.List(sources, output.MaxListedNames)
 	case len(sources) > 0:
-		text += ", only from " + diag.List(sources, output.MaxListedNames)
+		text += ", only from " + diagnostic.List(sources, output.MaxListedNames)
 	}
 	if features := rule.Features() | inherited; features != 0 {
 		text += " (uses " + features.String() + ")"

@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -20,7 +20,7 @@ import (
 type ProxyHealth struct {
 	output.Stage
 	// Failures lists the LoadBalancers whose connections fail because of this proxy.
-	Failures []ack.Failure
+	Failures []proxystate.Failure
 	// CutOff lists the TargetGroups that have a healthy target on a peer, but none on this proxy.
 	CutOff []*v1alpha1.TargetGroup
 	// affectsAll is true if the fault is not limited to Failures and CutOff.
@@ -28,7 +28,7 @@ type ProxyHealth struct {
 }
 
 // HealthOf evaluates a proxy's process, its announcement and its traffic.
-func HealthOf(o *Objects, v *ack.Proxy) *ProxyHealth {
+func HealthOf(o *Objects, v *proxystate.Proxy) *ProxyHealth {
 	p := o.Proxy(v.Name)
 	h := &ProxyHealth{}
 	h.State, h.Message, h.Since = ProxyState(o, v)
@@ -69,7 +69,7 @@ func (h *ProxyHealth) AffectsRoute(o *Objects, r *v1alpha1.Route) bool {
 }
 
 func (h *ProxyHealth) fails(namespace, name string) bool {
-	return slices.ContainsFunc(h.Failures, func(f ack.Failure) bool { return f.Namespace == namespace && f.LoadBalancer == name })
+	return slices.ContainsFunc(h.Failures, func(f proxystate.Failure) bool { return f.Namespace == namespace && f.LoadBalancer == name })
 }
 
 func (h *ProxyHealth) add(s output.Stage) {
@@ -82,12 +82,12 @@ func (h *ProxyHealth) add(s output.Stage) {
 	h.Fix = strings.TrimSpace(h.Fix + " " + s.Fix)
 }
 
-func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*ack.Proxy) {
+func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*proxystate.Proxy) {
 	c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0)
 	if c == nil || c.Status == metav1.ConditionTrue {
 		return
 	}
-	isDown := func(peer *ack.Proxy) bool { return !peer.Live && !peer.OutOfService }
+	isDown := func(peer *proxystate.Proxy) bool { return !peer.Live && !peer.OutOfService }
 	if c.Reason == v1alpha1.ReasonHeartbeatsMissing && slices.ContainsFunc(pool, isDown) {
 		return // The fault is reported for the peer.
 	}
@@ -101,7 +101,7 @@ func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*ack.Proxy) {
 }
 
 // addFailures describes one example of each reason.
-func (h *ProxyHealth) addFailures(o *Objects, failures []ack.Failure) {
+func (h *ProxyHealth) addFailures(o *Objects, failures []proxystate.Failure) {
 	described := map[string]bool{}
 	for _, f := range failures {
 		l := o.LoadBalancer(f.Namespace, f.LoadBalancer)
@@ -125,7 +125,7 @@ func awaitsOtherProxies(l *clusterv1.LoadBalancer, now time.Time) bool {
 }
 
 // addCutOff uses the health checks, which also cover the backends of Routes.
-func (h *ProxyHealth) addCutOff(o *Objects, v *ack.Proxy, pool []*ack.Proxy) {
+func (h *ProxyHealth) addCutOff(o *Objects, v *proxystate.Proxy, pool []*proxystate.Proxy) {
 	var names []string
 	for _, g := range o.TargetGroups {
 		if isCutOff(v, pool, g) {
@@ -140,12 +140,12 @@ func (h *ProxyHealth) addCutOff(o *Objects, v *ack.Proxy, pool []*ack.Proxy) {
 	h.add(output.Stage{
 		State:   output.Broken,
 		Reason:  clusterv1.ReasonNoHealthyTargets,
-		Message: "unlike its peers, the proxy has no healthy target for " + diag.List(names, output.MaxListedNames),
+		Message: "unlike its peers, the proxy has no healthy target for " + diagnostic.List(names, output.MaxListedNames),
 		Fix:     fmt.Sprintf("Check the NetworkPolicies, routes and firewalls between proxy %s and the targets.", v.Name),
 	})
 }
 
-func isCutOff(v *ack.Proxy, pool []*ack.Proxy, g *v1alpha1.TargetGroup) bool {
+func isCutOff(v *proxystate.Proxy, pool []*proxystate.Proxy, g *v1alpha1.TargetGroup) bool {
 	states := TargetStates(v, g)
 	var failing []string
 	for i := range g.Spec.Targets {
@@ -159,14 +159,14 @@ func isCutOff(v *ack.Proxy, pool []*ack.Proxy, g *v1alpha1.TargetGroup) bool {
 		failing = append(failing, uid)
 	}
 
-	return slices.ContainsFunc(pool, func(peer *ack.Proxy) bool {
+	return slices.ContainsFunc(pool, func(peer *proxystate.Proxy) bool {
 		onPeer := TargetStates(peer, g)
 		return peer.ReportsFully(g.Namespace) && slices.ContainsFunc(failing, func(uid string) bool { return onPeer[uid] == "" })
 	})
 }
 
 // TargetStates returns a proxy's results for the health check of g, by target UID. It omits healthy targets.
-func TargetStates(v *ack.Proxy, g *v1alpha1.TargetGroup) map[string]v1alpha1.ReportedState {
+func TargetStates(v *proxystate.Proxy, g *v1alpha1.TargetGroup) map[string]v1alpha1.ReportedState {
 	report := v.Reports[g.Namespace]
 	if report == nil {
 		return nil

@@ -7,15 +7,15 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // ReportsUnhealthy reports whether the target fails its TargetGroup's health check on proxy v.
-func ReportsUnhealthy(o *Objects, v *ack.Proxy, id TargetID) bool {
+func ReportsUnhealthy(o *Objects, v *proxystate.Proxy, id TargetID) bool {
 	report := v.Reports[id.Namespace]
 	return report != nil && slices.ContainsFunc(report.Targets, func(m v1alpha1.ReportedTarget) bool {
 		return m.GroupUID == id.GroupUID && m.TargetUID == id.TargetUID && FailsGroupCheck(o, id.Namespace, &m)
@@ -160,7 +160,7 @@ func EvaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []Ev
 
 // evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves
 // independently.
-func evaluateDNSTarget(proxies []*ack.Proxy, namespace string, a lb.UnresolvedTarget, checks []string) EvaluatedTarget {
+func evaluateDNSTarget(proxies []*proxystate.Proxy, namespace string, a lb.UnresolvedTarget, checks []string) EvaluatedTarget {
 	j := EvaluatedTarget{ID: TargetID{namespace, a.GroupUID, a.UID}, Name: a.Target, Address: a.Name, State: output.OK, Text: "active (each proxy resolves the target's DNS name)"}
 	var details []string
 	for _, v := range proxies {

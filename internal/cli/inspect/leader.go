@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -23,7 +23,7 @@ func ManagerEvidence(o *Objects) (output.Evidence, bool) {
 	switch {
 	case !ok:
 		return output.Evidence{State: output.Broken, Text: "no manager holds the Lease " + v1alpha1.SystemNamespace + "/" + v1alpha1.ManagerLease}, true
-	case ago > ack.LeaseTimeout:
+	case ago > proxystate.LeaseTimeout:
 		return output.Evidence{State: output.Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", output.FormatDuration(ago))}, true
 	}
 	return output.Evidence{}, false
@@ -46,7 +46,7 @@ func (h *Hub) DescribeLeader(ctx context.Context, name string) (string, error) {
 	}
 	o := &Objects{Now: h.Now()}
 	ago, renewed := o.LeaseAge(lease)
-	if !renewed || ago > ack.LeaseTimeout || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
+	if !renewed || ago > proxystate.LeaseTimeout || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
 		return "", nil
 	}
 	return fmt.Sprintf("%s %s is the leader (Lease renewed %s ago)", by, *lease.Spec.HolderIdentity, output.FormatDuration(ago)), nil

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
@@ -87,7 +87,7 @@ func (o *Objects) AnyForbidden(resources ...string) bool {
 
 // TenantOf returns the Tenant that owns a hub namespace, or nil.
 func (o *Objects) TenantOf(namespace string) *v1alpha1.Tenant {
-	return policy.TenantOf(namespace, slices.Values(o.Tenants))
+	return tenancy.TenantOf(namespace, slices.Values(o.Tenants))
 }
 
 // Admission determines which targets in a namespace fit within the Tenant's quota.
@@ -101,7 +101,7 @@ func (o *Objects) Admission(namespace string) translate.Admission {
 func (o *Objects) ClassOf(l *clusterv1.LoadBalancer) (string, *v1alpha1.LoadBalancerClass) {
 	name := l.Spec.ClassName
 	if name == "" {
-		name = policy.DefaultClass(o.TenantOf(l.Namespace), slices.Values(o.Classes))
+		name = tenancy.DefaultClass(o.TenantOf(l.Namespace), slices.Values(o.Classes))
 	}
 	for _, c := range o.Classes {
 		if c.Name == name {

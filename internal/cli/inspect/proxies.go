@@ -8,45 +8,45 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // ProxyViews returns the liveness, applied resource versions and reports of each proxy in a pool,
 // sorted by name. If pool is "", it returns all proxies.
-func ProxyViews(o *Objects, pool string) []*ack.Proxy {
-	var out []*ack.Proxy
+func ProxyViews(o *Objects, pool string) []*proxystate.Proxy {
+	var out []*proxystate.Proxy
 	for _, p := range o.Proxies {
 		if pool == "" || p.Spec.Pool == pool {
 			out = append(out, ProxyView(o, p))
 		}
 	}
-	slices.SortFunc(out, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b *proxystate.Proxy) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
 // ProxyView returns the liveness, applied resource versions and reports of p.
-func ProxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
+func ProxyView(o *Objects, p *v1alpha1.Proxy) *proxystate.Proxy {
 	lease := o.Lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.LeaseAge(lease)
 	// The CLI reads ProxyReports after Proxies, so the reports are at least as recent as the Proxies.
-	observed := ack.Observation{Live: ok && ago < ack.LeaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
+	observed := proxystate.Observation{Live: ok && ago < proxystate.LeaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
 	if lease != nil {
-		observed.Lease, _ = ack.ParseLease(lease.Annotations) // If the annotations are invalid, only the Proxy's status is used.
+		observed.Lease, _ = proxystate.ParseLease(lease.Annotations) // If the annotations are invalid, only the Proxy's status is used.
 	}
 	for _, r := range o.Reports {
 		if r.Name == p.Name {
 			observed.Reports[r.Namespace] = r
 		}
 	}
-	return ack.NewProxy(p, observed)
+	return proxystate.NewProxy(p, observed)
 }
 
 // ProxyState returns a proxy's state, a description and, if known, the time of the last transition.
-func ProxyState(o *Objects, v *ack.Proxy) (output.State, string, *metav1.Time) {
+func ProxyState(o *Objects, v *proxystate.Proxy) (output.State, string, *metav1.Time) {
 	p, lease := o.Proxy(v.Name), o.Lease(v1alpha1.SystemNamespace, v.Name)
 	ago, renewed := o.LeaseAge(lease)
 	switch {
@@ -97,26 +97,26 @@ func DescribeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 	if len(waiting) == 0 {
 		return ""
 	}
-	return ", waiting for proxies: " + ack.FormatWaiting(waiting)
+	return ", waiting for proxies: " + proxystate.FormatWaiting(waiting)
 }
 
 // ReleaseBlockers returns the proxies that have not confirmed that they stopped serving Address a.
 // It does not check whether the namespaces of the Address's LoadBalancers still exist, and treats
 // them all as existing.
-func ReleaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
-	release := ack.Release{Name: a.Name, UID: string(a.UID)}
-	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // If the resource version is invalid, a proxy counts as having released the address only if its ProxyReport says so.
+func ReleaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*proxystate.Proxy) []proxystate.Waiting {
+	release := proxystate.Release{Name: a.Name, UID: string(a.UID)}
+	release.Version, _ = proxystate.ParseVersion(a.ResourceVersion) // If the resource version is invalid, a proxy counts as having released the address only if its ProxyReport says so.
 	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
 		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})
 	for _, h := range a.Spec.Holders {
 		release.Namespaces = append(release.Namespaces, h.Namespace)
 	}
-	return ack.PendingRelease(release, proxies)
+	return proxystate.PendingRelease(release, proxies)
 }
 
 // ProxyProcessStage reports whether the proxy process is running and ready.
-func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage {
+func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *proxystate.Proxy) output.Stage {
 	state, text, since := ProxyState(o, v)
 	r := output.Stage{Name: "process", State: state, Message: text, Since: since}
 	switch {
@@ -126,7 +126,7 @@ func ProxyProcessStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) output.Stage
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		r.State, r.Reason = output.Broken, "Decommissioned"
 	case !v.Live:
-		r.Fix = "Drains and address releases wait while " + diag.UnreachableProxies(p.Name) + "."
+		r.Fix = "Drains and address releases wait while " + diagnostic.UnreachableProxies(p.Name) + "."
 	case state == output.Waiting:
 		r.Reason = clusterv1.ReasonPending
 		r.Fix = "Wait, or check the proxy's logs for progress."
@@ -156,7 +156,7 @@ func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
 }
 
 // ProxyKernelStages describes each feature that the host of a proxy in service lacks.
-func ProxyKernelStages(p *v1alpha1.Proxy, v *ack.Proxy) []output.Stage {
+func ProxyKernelStages(p *v1alpha1.Proxy, v *proxystate.Proxy) []output.Stage {
 	if v.OutOfService {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 )
 
 // HubVersion returns the version of the leading manager, or "" if it is unknown.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -74,7 +74,7 @@ func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
 }
 
 func (r *fileReader) skip(reason skipReason, path, detail string, important bool) {
-	input := SkippedInput{Path: path, Detail: diag.Truncate(detail, 200), Important: important}
+	input := SkippedInput{Path: path, Detail: diagnostic.Truncate(detail, 200), Important: important}
 	r.skipped[reason] = append(r.skipped[reason], input)
 }
 

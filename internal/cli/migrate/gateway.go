@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // GatewayResult is the verdict for an object of Gateway API, or for a policy of another implementation.
@@ -40,7 +40,7 @@ func (r *Report) addGateways(o *Objects) {
 	if len(o.ForbiddenKinds) > 0 {
 		message := "Gateways cannot be checked without the permission to list " + strings.Join(o.ForbiddenKinds, ", ")
 		if len(verdicts) == 0 {
-			r.Notes = append(r.Notes, diag.Sentence(message))
+			r.Notes = append(r.Notes, diagnostic.Sentence(message))
 		}
 		for title, v := range verdicts {
 			if strings.HasPrefix(title, "Gateway ") {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/regex"
 	jsonpatch "github.com/evanphx/json-patch/v5"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"

@@ -7,8 +7,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 var (
@@ -119,6 +119,6 @@ func (c *class) translateCurves() {
 
 func (c *class) reportNotOffered(key string, names []string) {
 	if len(names) > 0 {
-		c.report(Changes, "Fairlead does not offer %s from %s; update the clients that support nothing else", diag.List(names, 5), key)
+		c.report(Changes, "Fairlead does not offer %s from %s; update the clients that support nothing else", diagnostic.List(names, 5), key)
 	}
 }

@@ -5,9 +5,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // proxyFaults records what the problems of the proxies already explain.
@@ -65,14 +65,14 @@ func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) prox
 	return faults
 }
 
-func proxyLine(p *v1alpha1.Proxy, view *ack.Proxy, h *inspect.ProxyHealth) ProxyLine {
+func proxyLine(p *v1alpha1.Proxy, view *proxystate.Proxy, h *inspect.ProxyHealth) ProxyLine {
 	line := ProxyLine{
 		Name:                   p.Name,
 		Pool:                   p.Spec.Pool,
 		State:                  h.State,
 		Text:                   cmp.Or(h.Reason, h.Message),
 		Dataplane:              p.Status.Dataplane,
-		AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],
+		AppliedResourceVersion: p.Status.AppliedResourceVersions[proxystate.LoadBalancers],
 	}
 	if view.Fenced {
 		line.Text = "fenced"

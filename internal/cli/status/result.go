@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -52,7 +52,7 @@ type Problem struct {
 func (p Problem) Name() string { return cmp.Or(p.Title, p.Object) }
 
 // AffectedNames returns the first names in Affected, and counts the rest.
-func (p Problem) AffectedNames() string { return diag.List(p.Affected, output.MaxListedNames) }
+func (p Problem) AffectedNames() string { return diagnostic.List(p.Affected, output.MaxListedNames) }
 
 // Totals counts LoadBalancers or Routes by state.
 type Totals struct {

@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -265,7 +265,7 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 
 // slowReleaseThreshold is how long an address release may take before `fairlead status` warns about
 // it.
-const slowReleaseThreshold = ack.LeaseTimeout
+const slowReleaseThreshold = proxystate.LeaseTimeout
 
 func (v *Overview) addAddresses(o *inspect.Objects) {
 	for _, a := range o.Addresses {

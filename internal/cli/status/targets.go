@@ -6,11 +6,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -67,7 +67,7 @@ func (v *Overview) addTargetGroups(o *inspect.Objects, faults proxyFaults) {
 		}
 		failing := failingTargets(g, proxies, faults.cutOff[g])
 		if c.Reason == v1alpha1.ReasonTargetsUnhealthy && len(failing) > 0 {
-			warn(c.Reason, "health checks fail for "+diag.Clauses(failing, output.MaxListedNames), &c.LastTransitionTime)
+			warn(c.Reason, "health checks fail for "+diagnostic.Clauses(failing, output.MaxListedNames), &c.LastTransitionTime)
 		} else if c.Reason != v1alpha1.ReasonTargetsUnhealthy || len(faults.cutOff[g]) == 0 {
 			warn(c.Reason, c.Message, &c.LastTransitionTime)
 		}
@@ -76,7 +76,7 @@ func (v *Overview) addTargetGroups(o *inspect.Objects, faults proxyFaults) {
 
 // failingTargets names each unhealthy target of g with the proxies on which it fails, because a
 // target that one proxy cannot reach still serves through the others.
-func failingTargets(g *v1alpha1.TargetGroup, proxies []*ack.Proxy, ignoredProxies []string) []string {
+func failingTargets(g *v1alpha1.TargetGroup, proxies []*proxystate.Proxy, ignoredProxies []string) []string {
 	failsOn := map[string][]string{} // Keyed by target UID.
 	for _, p := range proxies {
 		if !p.Serving() || slices.Contains(ignoredProxies, p.Name) {
@@ -92,7 +92,7 @@ func failingTargets(g *v1alpha1.TargetGroup, proxies []*ack.Proxy, ignoredProxie
 	var out []string
 	for _, t := range g.Spec.Targets {
 		if names := failsOn[t.UID]; len(names) > 0 {
-			out = append(out, t.Name+" from "+diag.List(names, output.MaxListedNames))
+			out = append(out, t.Name+" from "+diagnostic.List(names, output.MaxListedNames))
 		}
 	}
 	return out

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const reconnectDelay = 2 * time.Second

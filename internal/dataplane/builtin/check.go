@@ -3,7 +3,7 @@ package builtin
 import (
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Problem reasons. They must match the condition reasons of the API.

@@ -3,7 +3,7 @@ package builtin
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 type groupKey struct {

@@ -2,7 +2,7 @@ package builtin
 
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 var _ dataplane.HandshakeCounter = (*Dataplane)(nil)

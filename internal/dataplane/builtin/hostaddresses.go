@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // hostAddresses adds frontend addresses to this host and reference-counts them. An address is

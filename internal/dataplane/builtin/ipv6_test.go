@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func canceledContext() (context.Context, context.CancelFunc) {

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
 

@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 

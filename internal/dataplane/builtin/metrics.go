@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

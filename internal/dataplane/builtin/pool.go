@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 type poolKey struct {

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"syscall"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // publicSocket returns the socket of this host at which the listener's clients arrive.

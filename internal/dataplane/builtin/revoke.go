@@ -3,7 +3,7 @@ package builtin
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // abortForbidden ends the sessions that a tenant's Permission or a frontend's source ranges no

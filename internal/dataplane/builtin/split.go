@@ -3,7 +3,7 @@ package builtin
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // split divides the clients of one load balancer port among its frontends. It is immutable.

@@ -3,7 +3,7 @@ package dataplanetest
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func drainScenarios() []scenario {

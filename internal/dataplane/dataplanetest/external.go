@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // hubServiceRules imitates kube-proxy for the hub's Service on port 80, whose endpoint is this host's node

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 var (

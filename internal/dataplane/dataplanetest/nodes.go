@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 

@@ -103,7 +103,7 @@ const pageFooter = `
 ## Adding a data plane
 
 1. Create a package in ` + "`internal/dataplane/`" + ` that implements ` + "`dataplane.Dataplane`" + ` and ` + "`telemetry.CounterReader`" + `. It may import
-   ` + "`internal/lb`" + `, but no Kubernetes packages. Report unsupported fields from ` + "`Check`" + `.
+   ` + "`internal/model/lb`" + `, but no Kubernetes packages. Report unsupported fields from ` + "`Check`" + `.
 2. Add a factory to ` + "`internal/dataplane/dataplanetest/dataplanes_test.go`" + ` and list any other limitations there.
 3. As root, run ` + "`go test -tags e2e ./internal/dataplane/dataplanetest -run Dataplanes/NAME`" + `.
    Use ` + "`-run Dataplanes/NAME/SCENARIO`" + ` to run one scenario.

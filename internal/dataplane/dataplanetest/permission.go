@@ -3,7 +3,7 @@ package dataplanetest
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // testPermissionWithdrawn withdraws each kind of permission from a connection that would otherwise

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // scenario tests one user-visible behavior of a data plane.

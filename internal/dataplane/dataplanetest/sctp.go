@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func sctpScenarios() []scenario {

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func splitScenarios() []scenario {

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func staleFlowScenarios() []scenario {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // requiredEmptyScans is the number of consecutive scans that must find no flow before a drain is complete.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/nftgolden"
 )
 

@@ -16,7 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"

@@ -9,8 +9,8 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 var _ dataplane.FlowSharer = (*Forwarder)(nil)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // fleetWith returns 20 tenants that each have one node, and the tenant shop with the given nodes.

@@ -5,8 +5,8 @@ import (
 	"container/heap"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"golang.org/x/time/rate"
 )
 

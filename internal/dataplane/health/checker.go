@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/wake"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // handoverTimeout limits how long a Node whose Pod terminates waits for a successor. It starts at the last passed check.

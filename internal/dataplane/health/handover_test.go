@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // movePod makes the health port of a1 fail with failure, and that of a2 pass after delay. ready holds the Nodes that

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
 

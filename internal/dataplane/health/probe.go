@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/proxyproto"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // CheckOnce runs a probe once without a Checker. It returns nil if the check passes.

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // respond is an HTTP handler that returns the status code or behavior named in the path.

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // snapshot holds an immutable lb.Health and the changes that are not yet in it. The changes are

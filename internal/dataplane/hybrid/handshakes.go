@@ -3,7 +3,7 @@ package hybrid
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Handshakes implements dataplane.HandshakeCounter. It includes the HTTP listeners, which share the

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // tenant returns one frontend for each PROXY protocol version, on consecutive ports.

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // prepareListeners adds the addresses that the HTTP frontends need to the host, and reserves their ports.

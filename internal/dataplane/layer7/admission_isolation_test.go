@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // loadedServer reports a fixed Load and records the refusals.

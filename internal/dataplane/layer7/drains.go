@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (

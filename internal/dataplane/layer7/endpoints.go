@@ -1,8 +1,8 @@
 package layer7
 
 import (
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // endpointsPerBackend returns how many targets each backend of a tenant can use. Many backends can select

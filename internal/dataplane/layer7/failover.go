@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // failOver returns r without the shares that get no requests because of their priority. It returns r

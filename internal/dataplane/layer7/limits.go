@@ -12,7 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // These limits apply to every Server.

@@ -1,8 +1,8 @@
 package layer7
 
 import (
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // SetPasswords replaces the available password files. The map must not be modified afterwards.

@@ -1,6 +1,6 @@
 package layer7
 
-import "fairlead.dev/fairlead/internal/lb"
+import "fairlead.dev/fairlead/internal/model/lb"
 
 // These are the values of telemetry.LogEntry.Reason.
 const (

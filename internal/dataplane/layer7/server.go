@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Server is an HTTP data plane, such as Envoy. It runs in the proxy's network namespace. Its methods

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Each Route has its own pools, although many Routes lead to the same Service. A tenant's pools with equal

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"crypto/x509"
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // tlsPolicyProblems returns one problem for each Route whose TLS policy does not work as it says.

@@ -5,7 +5,7 @@ import (
 	"crypto/tls"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestCiphersThatDoNotFitTheCertificateAreReported(t *testing.T) {

@@ -1,7 +1,7 @@
 package layer7
 
 import (
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // closedRoute is the result of lb.Route.ForUnknownClients.

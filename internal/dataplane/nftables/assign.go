@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // hostAddressState tracks the load balancer addresses that the data plane added to the host.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 

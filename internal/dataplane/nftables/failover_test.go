@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // With source IP preservation, a proxy that takes over a connection sends it to the same target.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestOnlyTunneledTenantsHaveLowFloodThreshold(t *testing.T) {

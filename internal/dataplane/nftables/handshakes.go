@@ -3,7 +3,7 @@ package nftables
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 var _ dataplane.HandshakeCounter = (*Dataplane)(nil)

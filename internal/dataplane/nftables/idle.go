@@ -7,7 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // idleTimeout is a conntrack timeout. The zero value leaves the host's timeouts in effect.

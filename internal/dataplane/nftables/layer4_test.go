@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const vip6 = "[2001:db8::1]:80"

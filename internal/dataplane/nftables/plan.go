@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // plan updates the in-memory model of the nftables table with changes, and marks the parts that

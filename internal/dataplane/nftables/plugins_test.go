@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Cilium takes the packets for a node port before conntrack can recognize them as replies.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/nftgolden"
 )
 

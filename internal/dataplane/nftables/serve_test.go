@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func sortFrontends(f []*lb.Frontend) {

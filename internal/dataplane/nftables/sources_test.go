@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestPortsShareSourceRanges(t *testing.T) {

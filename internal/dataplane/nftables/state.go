@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // The types in this file hold both desired and actual state. The want fields are computed from the

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

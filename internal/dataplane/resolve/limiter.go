@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // limiter bounds concurrent DNS lookups, in total and per tenant. The tenant with the fewest

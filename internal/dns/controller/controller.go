@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/dns"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/workqueue"
@@ -151,7 +151,7 @@ func isAlias(record dns.Record) bool {
 // setPublished sets the Published condition from the result of publish.
 func setPublished(record *v1alpha1.DNSRecord, err error) {
 	set := func(status metav1.ConditionStatus, reason, message string) {
-		message = diag.Sentence(diag.Truncate(message, maxMessageLength))
+		message = diagnostic.Sentence(diagnostic.Truncate(message, maxMessageLength))
 		conditions.Set(&record.Status.Conditions, record.Generation, v1alpha1.ConditionPublished, status, reason, message)
 	}
 

@@ -9,11 +9,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/dns"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -111,7 +111,7 @@ func (r *zoneReconciler) Reconcile(ctx context.Context, req reconcile.Request) (
 	set := conditions.Setter(&next.Status.Conditions, zone.Generation)
 	delay := wait.Jitter(Resync, 0.2)
 	if problem := r.problemOf(ctx, zone, zones.Items); problem != nil {
-		set(v1alpha1.ConditionReady, metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message))
+		set(v1alpha1.ConditionReady, metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(problem.Message))
 		delay = r.backoff.When(req.Name)
 	} else {
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, "")
@@ -125,16 +125,16 @@ func (r *zoneReconciler) Reconcile(ctx context.Context, req reconcile.Request) (
 }
 
 // problemOf returns why a zone cannot publish records, or nil.
-func (r *zoneReconciler) problemOf(ctx context.Context, zone *v1alpha1.DNSZone, all []v1alpha1.DNSZone) *diag.Problem {
+func (r *zoneReconciler) problemOf(ctx context.Context, zone *v1alpha1.DNSZone, all []v1alpha1.DNSZone) *diagnostic.Problem {
 	if used := ZoneOf(all, zone.Spec.Zone); used != nil && used.Name != zone.Name {
-		return diag.Problemf(v1alpha1.ReasonDuplicateDNSZone,
+		return diagnostic.Problemf(v1alpha1.ReasonDuplicateDNSZone,
 			"this DNSZone is not used because DNSZone %s also has zone %s; add the names to its spec.allow, and delete this one",
 			used.Name, zone.Spec.Zone)
 	}
 
 	// A server that reports the records of another owner has accepted the credentials.
 	if err := r.probe(ctx, zone); err != nil && !errors.Is(err, dns.ErrNotOwned) {
-		return &diag.Problem{Reason: v1alpha1.ReasonDNSZoneUnavailable, Message: err.Error()}
+		return &diagnostic.Problem{Reason: v1alpha1.ReasonDNSZoneUnavailable, Message: err.Error()}
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"k8s.io/client-go/rest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -21,10 +21,10 @@ const MaxMessage = 300
 // written through Put. As a last resort, it shortens the message and logs the original.
 func Put(list *[]metav1.Condition, c metav1.Condition) bool {
 	original := c.Message
-	c.Message = diag.Shorten(original, MaxMessage)
+	c.Message = diagnostic.Shorten(original, MaxMessage)
 
 	if c.Message != original && !HasMessage(*list, original) {
-		slog.Info("shortened the message of a condition", "type", c.Type, "reason", c.Reason, "message", diag.Shorten(original, 4096))
+		slog.Info("shortened the message of a condition", "type", c.Type, "reason", c.Reason, "message", diagnostic.Shorten(original, 4096))
 	}
 	return meta.SetStatusCondition(list, c)
 }
@@ -38,7 +38,7 @@ func Next(old []metav1.Condition, c metav1.Condition) (metav1.Condition, bool) {
 
 // HasMessage reports whether a condition in list was written with message.
 func HasMessage(list []metav1.Condition, message string) bool {
-	message = diag.Shorten(message, MaxMessage)
+	message = diagnostic.Shorten(message, MaxMessage)
 	return slices.ContainsFunc(list, func(c metav1.Condition) bool { return c.Message == message })
 }
 
@@ -91,9 +91,9 @@ func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
 
 // JoinWarnings combines warnings for one condition, which gets the first reason. If they do not fit,
 // the message has their number, the other reasons and the first warning.
-func JoinWarnings(warnings []diag.Problem, separator string) diag.Problem {
+func JoinWarnings(warnings []diagnostic.Problem, separator string) diagnostic.Problem {
 	if len(warnings) == 0 {
-		return diag.Problem{}
+		return diagnostic.Problem{}
 	}
 	warnings = slices.Compact(slices.Clone(warnings))
 
@@ -109,9 +109,9 @@ func JoinWarnings(warnings []diag.Problem, separator string) diag.Problem {
 	if len(warnings) > 1 && len(message) >= MaxMessage { // The caller may add a period.
 		others := ""
 		if len(otherReasons) > 0 {
-			others = " (also " + diag.List(otherReasons, 2) + ")"
+			others = " (also " + diagnostic.List(otherReasons, 2) + ")"
 		}
 		message = fmt.Sprintf("Warning 1 of %d%s: %s", len(warnings), others, messages[0])
 	}
-	return diag.Problem{Reason: warnings[0].Reason, Message: message}
+	return diagnostic.Problem{Reason: warnings[0].Reason, Message: message}
 }

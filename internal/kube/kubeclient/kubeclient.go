@@ -16,7 +16,7 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/util/version"
 	"k8s.io/apimachinery/pkg/runtime"
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"

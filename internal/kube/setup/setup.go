@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -142,5 +142,5 @@ type typedRecorder[T client.Object] struct {
 func (e typedRecorder[T]) Event(o T, kind, reason, message string) {
 	c := o.DeepCopyObject().(client.Object)
 	c.SetResourceVersion("")
-	e.Eventf(c, nil, kind, reason, e.action, "%s", diag.Message(message))
+	e.Eventf(c, nil, kind, reason, e.action, "%s", diagnostic.Message(message))
 }

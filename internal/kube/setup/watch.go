@@ -9,7 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -26,9 +26,9 @@ import (
 // ContentChanged ignores updates that only change the status, unless they put a Tenant into or out
 // of effect, or change its hostnames or excluded targets.
 var ContentChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
-	return policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) ||
-		policy.HeldHostnamesChanged(e.ObjectOld, e.ObjectNew) ||
-		policy.ExclusionsChanged(e.ObjectOld, e.ObjectNew) ||
+	return tenancy.TenantEffectChanged(e.ObjectOld, e.ObjectNew) ||
+		tenancy.HeldHostnamesChanged(e.ObjectOld, e.ObjectNew) ||
+		tenancy.ExclusionsChanged(e.ObjectOld, e.ObjectNew) ||
 		e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() || e.ObjectOld.GetUID() != e.ObjectNew.GetUID() ||
 		!maps.Equal(e.ObjectOld.GetLabels(), e.ObjectNew.GetLabels()) || !maps.Equal(e.ObjectOld.GetAnnotations(), e.ObjectNew.GetAnnotations()) ||
 		(e.ObjectOld.GetDeletionTimestamp() == nil) != (e.ObjectNew.GetDeletionTimestamp() == nil)
@@ -38,7 +38,7 @@ var ContentChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool 
 var DelegationsChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, _ := e.ObjectOld.(*v1alpha1.Tenant)
 	after, _ := e.ObjectNew.(*v1alpha1.Tenant)
-	return policy.DelegationsChanged(before, after)
+	return tenancy.DelegationsChanged(before, after)
 }}
 
 // ContentOrTunnelChanged is like ContentChanged for Tenants, and also accepts changes of the tunnel's state.

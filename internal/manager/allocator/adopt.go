@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // annotationAdopted marks an Address that was rebuilt from proxy reports after a hub restore. Its
@@ -19,7 +19,7 @@ const annotationAdopted = "fairlead.dev/adopted-from"
 // Adopt creates or updates an Address to match what the proxies still serve after a hub restore or
 // replacement. claims must hold every proxy's report for the address. If the Address cannot be
 // changed, the result says why.
-func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim, proxies []*ack.Proxy) (ipam.Adoption, error) {
+func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim, proxies []*proxystate.Proxy) (ipam.Adoption, error) {
 	name := key.Name()
 	for range maxAttempts {
 		k.mu.Lock()
@@ -50,14 +50,14 @@ func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim
 // peers classifies the proxies that have not reported a conflicting use of the named Address, by
 // whether they are known to serve the address as the Address object specifies. The caller must hold
 // k.mu.
-func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Peers {
+func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*proxystate.Proxy) ipam.Peers {
 	var out ipam.Peers
 	r := k.objects[name]
 	if r == nil {
 		return out
 	}
 	earlier := strings.Split(r.object.Annotations[annotationAdopted], ",")
-	byName := map[string]*ack.Proxy{}
+	byName := map[string]*proxystate.Proxy{}
 	var resynced []int64 // for each proxy in out.Confirming, the number of the last hub restore that it recovered from
 	for _, p := range proxies {
 		byName[p.Name] = p
@@ -69,7 +69,7 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 		}
 		switch {
 		case p.Frozen() || p.Pool != r.object.Spec.ProxyPool:
-		case p.Live && p.Reported && p.ReportsCurrent && p.Applied[ack.Addresses] >= r.version:
+		case p.Live && p.Reported && p.ReportsCurrent && p.Applied[proxystate.Addresses] >= r.version:
 			out.Confirming = append(out.Confirming, p.Name)
 			resynced = append(resynced, p.ResyncedEpoch)
 		case p.InstanceID != "" && (p.Live || !k.allocations.IgnoresUnreachable(r.object.Spec.Pool)):

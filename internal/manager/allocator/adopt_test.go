@@ -6,28 +6,28 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // An address must not be reassigned while a proxy in an unknown state may still serve it for its
 // current LoadBalancer.
 func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 	for name, c := range map[string]struct {
-		change   func(*ack.Proxy)
+		change   func(*proxystate.Proxy)
 		adopts   bool
 		disagree []string
 		ignore   bool
 	}{
-		"peer is up to date":                  {change: func(*ack.Proxy) {}, disagree: []string{"a", "c"}},
-		"peer is restarting":                  {change: func(p *ack.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
-		"peer is unreachable":                 {change: func(p *ack.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
-		"pool ignores unreachable peer":       {change: func(p *ack.Proxy) { p.Live = false }, ignore: true, adopts: true},
-		"peer is lagging":                     {change: func(p *ack.Proxy) { p.Applied[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
-		"peer's reports are not yet observed": {change: func(p *ack.Proxy) { p.ReportsCurrent = false }, disagree: []string{"a", "c"}},
-		"peer has never served":               {change: func(p *ack.Proxy) { p.InstanceID, p.Reported = "", false }, adopts: true},
-		"peer is fenced":                      {change: func(p *ack.Proxy) { p.OutOfService = true }, adopts: true},
-		"peer is in another pool":             {change: func(p *ack.Proxy) { p.Pool, p.Live = "core", false }, adopts: true},
+		"peer is up to date":                  {change: func(*proxystate.Proxy) {}, disagree: []string{"a", "c"}},
+		"peer is restarting":                  {change: func(p *proxystate.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
+		"peer is unreachable":                 {change: func(p *proxystate.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
+		"pool ignores unreachable peer":       {change: func(p *proxystate.Proxy) { p.Live = false }, ignore: true, adopts: true},
+		"peer is lagging":                     {change: func(p *proxystate.Proxy) { p.Applied[proxystate.Addresses] = 0 }, disagree: []string{"a", "c"}},
+		"peer's reports are not yet observed": {change: func(p *proxystate.Proxy) { p.ReportsCurrent = false }, disagree: []string{"a", "c"}},
+		"peer has never served":               {change: func(p *proxystate.Proxy) { p.InstanceID, p.Reported = "", false }, adopts: true},
+		"peer is fenced":                      {change: func(p *proxystate.Proxy) { p.OutOfService = true }, adopts: true},
+		"peer is in another pool":             {change: func(p *proxystate.Proxy) { p.Pool, p.Live = "core", false }, adopts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
@@ -39,12 +39,12 @@ func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 				p.Ranges = []ipam.Range{{First: netip.MustParseAddr("192.0.2.0"), Last: netip.MustParseAddr("192.0.2.0")}}
 				k.SetPools([]ipam.Pool{p})
 			}
-			a := &ack.Proxy{Name: "a", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.Addresses: 99}}
+			a := &proxystate.Proxy{Name: "a", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: proxystate.Vector{proxystate.Addresses: 99}}
 			c.change(a)
-			frozen := &ack.Proxy{Name: "c", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: v1alpha1.ReasonHubRestored}
+			frozen := &proxystate.Proxy{Name: "c", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: v1alpha1.ReasonHubRestored}
 			address := netip.MustParseAddr("192.0.2.0")
 			claims := []ipam.Claim{{Proxy: "c", ProxyPool: "edge", Key: ipam.Key{Address: address}, Holder: ipam.Holder{Ref: newRequest(2).Ref, Ports: newRequest(2).Ports}}}
-			d, err := k.Adopt(t.Context(), ipam.Key{Address: address}, claims, []*ack.Proxy{a, frozen})
+			d, err := k.Adopt(t.Context(), ipam.Key{Address: address}, claims, []*proxystate.Proxy{a, frozen})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -81,13 +81,13 @@ func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 		if _, err := k.Allocate(t.Context(), newRequest(1)); err != nil {
 			t.Fatal(err)
 		}
-		proxies := []*ack.Proxy{{Name: "old", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: c.reason, Epoch: c.claimantEpoch}}
+		proxies := []*proxystate.Proxy{{Name: "old", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: c.reason, Epoch: c.claimantEpoch}}
 		for i, name := range []string{"x", "y", "z"} {
 			resynced := int64(0)
 			if i < c.resyncedPeers {
 				resynced = c.peerEpoch
 			}
-			proxies = append(proxies, &ack.Proxy{ResyncedEpoch: resynced, Name: name, Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Epoch: c.peerEpoch, Applied: ack.Vector{ack.Addresses: 99}})
+			proxies = append(proxies, &proxystate.Proxy{ResyncedEpoch: resynced, Name: name, Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Epoch: c.peerEpoch, Applied: proxystate.Vector{proxystate.Addresses: 99}})
 		}
 		address := netip.MustParseAddr("192.0.2.0")
 		claimantEpoch := []ipam.Claim{{Proxy: "old", ProxyPool: "edge", Key: ipam.Key{Address: address}, Holder: ipam.Holder{Ref: newRequest(2).Ref, Ports: newRequest(2).Ports}}}

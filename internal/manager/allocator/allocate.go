@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -23,7 +23,7 @@ type Result struct {
 	// family comes first.
 	Entries []ipam.Entry
 	// Version is the highest resource version among the Address objects of Entries.
-	Version ack.Version
+	Version proxystate.Version
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
 	// Written is true if this call created or updated one of the Entries.
@@ -119,7 +119,7 @@ func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
 	}
 
 	var own, others []string
-	for class := range policy.Items(k.Classes()) {
+	for class := range tenancy.Items(k.Classes()) {
 		sameProxies := class.Spec.Proxy != nil && class.Spec.Proxy.Pool == n.ProxyPool
 		if class.Name == n.Class || sameProxies {
 			own = append(own, class.Spec.AddressPools...)

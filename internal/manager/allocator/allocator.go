@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -36,13 +36,13 @@ type Options struct {
 	Reader Reader
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
-	Applied func(proxyPool string, addresses ack.Version) bool
+	Applied func(proxyPool string, addresses proxystate.Version) bool
 	// Unreachable returns the unreachable proxies because of which Applied is false. It may be nil.
-	Unreachable func(proxyPool string, addresses ack.Version) []string
+	Unreachable func(proxyPool string, addresses proxystate.Version) []string
 	// OutOfSync returns the proxies that may be serving addresses unknown to the hub, for example
 	// after the hub is restored from a backup. Allocation pauses in the AddressPools that those
 	// proxies serve. OutOfSync may be nil.
-	OutOfSync func() *ack.Blockers
+	OutOfSync func() *proxystate.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
 	// Classes returns all LoadBalancerClasses. It may be nil.
@@ -109,7 +109,7 @@ func (k *Allocator) unwrittenFor(r ipam.Ref) []string {
 // record is the last observed state of an Address.
 type record struct {
 	object  *v1alpha1.Address
-	version ack.Version
+	version proxystate.Version
 }
 
 type waiter struct {
@@ -368,7 +368,7 @@ func (k *Allocator) UsageOf(namespace string) ipam.Usage {
 // modified.
 type Address struct {
 	Object  *v1alpha1.Address
-	Version ack.Version
+	Version proxystate.Version
 }
 
 // Get returns the last observed state of the named Address.

@@ -14,8 +14,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -23,7 +23,7 @@ func newAllocator(t testing.TB, s *store, enqueue func(ipam.Ref), ranges ...stri
 	t.Helper()
 	k := New(Options{
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Client: s, Reader: s,
-		Applied: func(string, ack.Version) bool { return true },
+		Applied: func(string, proxystate.Version) bool { return true },
 		Enqueue: enqueue, UsageChanged: func(_, _ []string) {},
 	})
 	p := ipam.Pool{Name: "public", SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited, Requestable: true}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
 // blockedReleases indexes the unreachable proxies that releases wait for. It affects only messages.
@@ -103,5 +103,5 @@ func withBlockingProxies(message string, proxies []string) string {
 		return message
 	}
 	cause, _, _ := strings.Cut(message, ". ")
-	return diag.Sentence(cause) + " " + diag.Sentence(diag.UnreachableProxies(proxies...))
+	return diagnostic.Sentence(cause) + " " + diagnostic.Sentence(diagnostic.UnreachableProxies(proxies...))
 }

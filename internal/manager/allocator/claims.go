@@ -2,13 +2,13 @@ package allocator
 
 import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // Claims returns the addresses that a proxy reports serving without a matching Address object, as
 // happens after a hub restore. It skips malformed entries.
-func Claims(p *ack.Proxy) []ipam.Claim {
+func Claims(p *proxystate.Proxy) []ipam.Claim {
 	var out []ipam.Claim
 	for namespace, r := range p.Reports {
 		out = append(out, claimsIn(p, namespace, r)...)
@@ -16,7 +16,7 @@ func Claims(p *ack.Proxy) []ipam.Claim {
 	return out
 }
 
-func claimsIn(p *ack.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
+func claimsIn(p *proxystate.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
 	add := func(namespace string, s v1alpha1.AddressClaim) {
 		key, err := ipam.ParseName(s.Address)

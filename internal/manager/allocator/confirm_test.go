@@ -3,7 +3,7 @@ package allocator
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
 // An address passes from one LoadBalancer to another. Cleaning up after the old LoadBalancer must

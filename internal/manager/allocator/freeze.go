@@ -4,13 +4,13 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // Frozen reports whether allocation and release are suspended in an AddressPool, and why.
-func (k *Allocator) Frozen(pool string) (diag.Problem, bool) {
+func (k *Allocator) Frozen(pool string) (diagnostic.Problem, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	f, ok := k.frozen()[pool]
@@ -19,7 +19,7 @@ func (k *Allocator) Frozen(pool string) (diag.Problem, bool) {
 
 // FrozenBy returns the proxies that block allocation in an AddressPool because they still serve
 // their configuration from before a hub restore.
-func (k *Allocator) FrozenBy(pool string) []*ack.Proxy {
+func (k *Allocator) FrozenBy(pool string) []*proxystate.Proxy {
 	if k.OutOfSync == nil {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (k *Allocator) updateFrozen() {
 	k.allocations.SetFrozen(f)
 }
 
-func (k *Allocator) frozen() map[string]diag.Problem {
+func (k *Allocator) frozen() map[string]diagnostic.Problem {
 	if k.OutOfSync == nil {
 		return nil
 	}
@@ -50,24 +50,24 @@ func (k *Allocator) frozen() map[string]diag.Problem {
 	if t.None() && !t.NoneReported {
 		return nil
 	}
-	out := map[string]diag.Problem{}
+	out := map[string]diagnostic.Problem{}
 	if t.NoneReported {
 		for _, pool := range k.allocations.RestoringPools() {
-			out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MessageNoneReported}
+			out[pool] = diagnostic.Problem{Reason: clusterv1.ReasonPending, Message: proxystate.MessageNoneReported}
 		}
 	}
 	for pool := range k.proxiesByPool(t.Unverified) {
-		out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MessageUnverified}
+		out[pool] = diagnostic.Problem{Reason: clusterv1.ReasonPending, Message: proxystate.MessageUnverified}
 	}
 	for pool := range k.proxiesByPool(t.Frozen) {
-		out[pool] = diag.Problem{Reason: clusterv1.ReasonHubChanged, Message: ack.MessageFrozen}
+		out[pool] = diagnostic.Problem{Reason: clusterv1.ReasonHubChanged, Message: proxystate.MessageFrozen}
 	}
 	return out
 }
 
 // proxiesByPool maps each AddressPool to the proxies that may serve its addresses.
-func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy {
-	out := map[string][]*ack.Proxy{}
+func (k *Allocator) proxiesByPool(proxies []*proxystate.Proxy) map[string][]*proxystate.Proxy {
+	out := map[string][]*proxystate.Proxy{}
 	for _, p := range proxies {
 		for _, pool := range k.poolsFor(p.Pool) {
 			if p.Live || !k.allocations.IgnoresUnreachable(pool) {

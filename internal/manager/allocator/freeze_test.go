@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // After a hub restore, allocation is paused until all proxies have recovered. A LoadBalancer that
@@ -15,17 +15,17 @@ import (
 func TestWaitersAreEnqueuedOnlyWhenPoolUnfreezes(t *testing.T) {
 	enqueued := 0
 	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/32")
-	var outOfSync ack.Blockers
-	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
+	var outOfSync proxystate.Blockers
+	k.OutOfSync, k.PoolsOf = func() *proxystate.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
 	frozen := func(names ...string) {
-		outOfSync = ack.Blockers{}
+		outOfSync = proxystate.Blockers{}
 		for i, name := range names {
-			outOfSync.Frozen = append(outOfSync.Frozen, &ack.Proxy{Name: name, Pool: "edge", Live: i%2 == 0, HubChanged: v1alpha1.ReasonHubRestored})
+			outOfSync.Frozen = append(outOfSync.Frozen, &proxystate.Proxy{Name: name, Pool: "edge", Live: i%2 == 0, HubChanged: v1alpha1.ReasonHubRestored})
 		}
 		k.ProxiesChanged()
 	}
 	frozen("p")
-	if g, err := k.Allocate(t.Context(), newRequest(1)); err != nil || g.Reason != clusterv1.ReasonHubChanged || g.Message != ack.MessageFrozen {
+	if g, err := k.Allocate(t.Context(), newRequest(1)); err != nil || g.Reason != clusterv1.ReasonHubChanged || g.Message != proxystate.MessageFrozen {
 		t.Fatalf("%+v, %v", g, err)
 	}
 	enqueued = 0
@@ -49,8 +49,8 @@ func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 		first := netip.MustParseAddr("192.0.2.0")
 		k.SetPools([]ipam.Pool{{Name: "public", Ranges: []ipam.Range{{First: first, Last: first.Next()}}, MaxPerTenant: ipam.Unlimited, Requestable: true, Restoring: restoring}})
 	}
-	outOfSync := ack.Blockers{NoneReported: true}
-	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
+	outOfSync := proxystate.Blockers{NoneReported: true}
+	k.OutOfSync, k.PoolsOf = func() *proxystate.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
 	requestFor := func(i int, address string) ipam.Request {
 		n := newRequest(i)
 		n.Addresses = []netip.Addr{netip.MustParseAddr(address)}
@@ -63,11 +63,11 @@ func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 	if g, err := k.Allocate(t.Context(), requestFor(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
 		t.Errorf("existing allocation: got %+v, %v; want one address", g, err)
 	}
-	if g, err := k.Allocate(t.Context(), requestFor(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 0 || g.Reason != clusterv1.ReasonPending || g.Message != ack.MessageNoneReported {
+	if g, err := k.Allocate(t.Context(), requestFor(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 0 || g.Reason != clusterv1.ReasonPending || g.Message != proxystate.MessageNoneReported {
 		t.Fatalf("before any proxy reported: got %+v, %v; want Pending", g, err)
 	}
 	enqueued = 0
-	outOfSync = ack.Blockers{}
+	outOfSync = proxystate.Blockers{}
 	if k.ProxiesChanged(); enqueued != 1 {
 		t.Errorf("enqueued %d times after a proxy reported, want 1", enqueued)
 	}
@@ -89,7 +89,7 @@ func claimsOf(addresses ...string) *v1alpha1.ProxyReport {
 // ProxyReport list the addresses of another namespace.
 func TestClaimsForMissingNamespaces(t *testing.T) {
 	r := &v1alpha1.ProxyReport{OrphanedAddressClaims: []v1alpha1.OrphanedAddressClaim{{Namespace: "lab", AddressClaim: claimsOf("192.0.2.0").AddressClaims[0]}}}
-	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}
+	p := &proxystate.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}
 	if c := Claims(p); len(c) > 0 {
 		t.Errorf("got claims %+v from a tenant namespace's report, want none", c)
 	}
@@ -99,7 +99,7 @@ func TestClaimsForMissingNamespaces(t *testing.T) {
 		t.Fatalf("claims %+v", c)
 	}
 	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
-	if _, err := k.Adopt(t.Context(), c[0].Key, c, []*ack.Proxy{p}); err != nil {
+	if _, err := k.Adopt(t.Context(), c[0].Key, c, []*proxystate.Proxy{p}); err != nil {
 		t.Fatal(err)
 	}
 	e := mustGet(k, "192.0.2.0")

@@ -6,9 +6,9 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // NodeTracker keeps an Allocator from allocating the addresses of the Tenants' Nodes. It handles informer
@@ -37,7 +37,7 @@ func (t *NodeTracker) ObserveTenant(tenant *v1alpha1.Tenant) {
 		old := n.tenants[tenant.Name]
 		n.tenants[tenant.Name] = tenant
 		return old == nil || old.InEffect() != tenant.InEffect() || addressQuota(old) != addressQuota(tenant) ||
-			!slices.Equal(old.Spec.TargetCIDRs, tenant.Spec.TargetCIDRs) || policy.ExclusionsChanged(old, tenant)
+			!slices.Equal(old.Spec.TargetCIDRs, tenant.Spec.TargetCIDRs) || tenancy.ExclusionsChanged(old, tenant)
 	})
 }
 
@@ -90,7 +90,7 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 	}
 
 	var hosts ipam.Hosts
-	if tenant := policy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
+	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
 		hosts.Quota = addressQuota(tenant)
 		hosts.Trusted, hosts.Claimed = translate.NodeAddresses(tenant, maps.Values(n.groups))
 	}

@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -29,13 +29,13 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 	if _, ok := k.tombstones[a.UID]; ok {
 		return
 	}
-	version, err := ack.ParseVersion(a.ResourceVersion)
+	version, err := proxystate.ParseVersion(a.ResourceVersion)
 	if err != nil {
 		k.Logger.Error("ignoring Address with a non-numeric resource version", "address", a.Name, "err", err)
 		return
 	}
 	if old := k.objects[a.Name]; old != nil {
-		if seen, err := ack.ParseVersion(old.object.ResourceVersion); err == nil && version <= seen {
+		if seen, err := proxystate.ParseVersion(old.object.ResourceVersion); err == nil && version <= seen {
 			return
 		}
 		if IsOrphaned(old.object) != IsOrphaned(a) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
@@ -18,8 +18,8 @@ const annotationMissing = "fairlead.dev/missing-holders"
 
 // MissingHolders returns which of an Address's LoadBalancers no longer exist, and until when the
 // address stays reserved for them. It reads both from annotations, and ignores an invalid time.
-func MissingHolders(a *v1alpha1.Address) ack.Missing {
-	var out ack.Missing
+func MissingHolders(a *v1alpha1.Address) proxystate.Missing {
+	var out proxystate.Missing
 	if s := a.Annotations[annotationMissing]; s != "" {
 		out.Holders = strings.Split(s, ",")
 	}
@@ -37,7 +37,7 @@ func IsOrphaned(a *v1alpha1.Address) bool {
 // SetMissingHolders annotates an Address with m, its LoadBalancers that no longer exist, and
 // reports whether it updated the object. The Address must be the version that the Allocator last
 // observed.
-func (k *Allocator) SetMissingHolders(ctx context.Context, a *v1alpha1.Address, m ack.Missing) (bool, error) {
+func (k *Allocator) SetMissingHolders(ctx context.Context, a *v1alpha1.Address, m proxystate.Missing) (bool, error) {
 	until := ""
 	switch {
 	case m.Until.IsZero():

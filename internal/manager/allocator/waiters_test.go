@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
 func TestWaiterInheritsAddressOnlyWithinItsNamespace(t *testing.T) {

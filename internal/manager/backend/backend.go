@@ -12,12 +12,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 )
@@ -115,7 +115,7 @@ type Selection struct {
 	Selector, TargetKind string
 	// Resolved is the kind of the targets if the LoadBalancer selects Machines or Nodes. It is empty
 	// if the LoadBalancer selects TargetGroups.
-	Resolved lifecycle.Kind
+	Resolved targetstate.Kind
 	// Groups holds the selected TargetGroups, sorted by name. They are shared with the cache and must
 	// not be modified.
 	Groups []v1alpha1.TargetGroup
@@ -123,7 +123,7 @@ type Selection struct {
 	Empty bool
 	// Unusable describes the problem if validation rejected every selected target. Otherwise it is
 	// nil.
-	Unusable *diag.Problem
+	Unusable *diagnostic.Problem
 	// RejectedFamilies lists the IP families in which validation rejected every target address.
 	RejectedFamilies []clusterv1.IPFamily
 }

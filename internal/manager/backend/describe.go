@@ -8,13 +8,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -50,25 +50,25 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	s := *req.LoadBalancer.Status.DeepCopy()
 	ports := translate.Ports(req.LoadBalancer)
 	rejection, rejected := rejectionOfAllPorts(req.Problems, ports)
-	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, req.TargetKind, diag.Truncate(req.Selector, maxSelector)
+	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, req.TargetKind, diagnostic.Truncate(req.Selector, maxSelector)
 	if req.Resolved == "" {
 		s.Targets, s.ActiveTargets, s.TargetSummary = nil, nil, targetSummary(req)
 		for i := range req.Groups[:min(len(req.Groups), maxTargets)] {
 			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: req.Groups[i].Name})
 		}
 	}
-	s.Ports, s.AnnouncedBy = b.Ports, diag.Truncate(b.AnnouncedBy, maxAnnouncedBy)
+	s.Ports, s.AnnouncedBy = b.Ports, diagnostic.Truncate(b.AnnouncedBy, maxAnnouncedBy)
 
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		conditions.Set(&s.Conditions, req.LoadBalancer.Generation, kind, status, reason, diag.Sentence(message))
+		conditions.Set(&s.Conditions, req.LoadBalancer.Generation, kind, status, reason, diagnostic.Sentence(message))
 	}
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 
 	// Ready takes its reason and message from the first condition that fails.
-	var cause *diag.Problem
+	var cause *diagnostic.Problem
 	fail := func(reason, message string) {
 		if cause == nil {
-			cause = &diag.Problem{Reason: reason, Message: message}
+			cause = &diagnostic.Problem{Reason: reason, Message: message}
 		}
 	}
 	if rejected {
@@ -126,7 +126,7 @@ func setDirectForwarding(s *clusterv1.LoadBalancerStatus, req *Request, b Status
 		return
 	}
 	set := func(status metav1.ConditionStatus, reason, message string) {
-		conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDirectForwarding, status, reason, diag.Sentence(message))
+		conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDirectForwarding, status, reason, diagnostic.Sentence(message))
 	}
 
 	switch obstacle := translate.DirectObstacle(l, req.Class); {
@@ -177,8 +177,8 @@ func targetSummary(req *Request) string {
 func degraded(req *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
 	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
-	passive := slices.IndexFunc(b.Ignored, func(p ack.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
-	failingPods := slices.IndexFunc(b.Ignored, func(p ack.Problem) bool { return p.Reason == clusterv1.ReasonBackendFailing })
+	passive := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
+	failingPods := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonBackendFailing })
 	switch failure := trafficFailure(req, b); {
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
@@ -200,22 +200,22 @@ func degraded(req *Request, b Status) (reason, message string) {
 		return p.Reason, p.Message + ". " + translate.PodsFix
 	}
 
-	var warnings []diag.Problem
+	var warnings []diagnostic.Problem
 	for _, p := range req.Problems {
 		if p.Effect == lb.Degraded {
-			warnings = append(warnings, diag.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
+			warnings = append(warnings, diagnostic.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
 		}
 	}
 	for _, p := range b.Ignored {
-		warnings = append(warnings, diag.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
+		warnings = append(warnings, diagnostic.Problem{Reason: p.Reason, Message: translate.WithField(req.LoadBalancer, p.Field, p.Message)})
 	}
 	joined := conditions.JoinWarnings(warnings, "; ")
 	return joined.Reason, joined.Message
 }
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
-func trafficFailure(req *Request, b Status) *diag.Problem {
-	down := translate.TunnelFailure(req.Tenant, req.LoadBalancer.Spec.ClassName, policy.Items(req.Groups))
+func trafficFailure(req *Request, b Status) *diagnostic.Problem {
+	down := translate.TunnelFailure(req.Tenant, req.LoadBalancer.Spec.ClassName, tenancy.Items(req.Groups))
 	if down != nil && translate.HasTargets(req.LoadBalancer) {
 		return down
 	}
@@ -230,30 +230,30 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 			return nil // The caller reports the target sync problem, which is more specific.
 		}
 	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed &&
-		!policy.AliasBlock(req.Tenant).IsValid():
-		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
+		!tenancy.AliasBlock(req.Tenant).IsValid():
+		return &diagnostic.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
 			"Ask the hub administrator to add their range to spec.targetCIDRs, or change the agent's --node-address-type"}
 	case req.Unusable != nil && forService:
-		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: req.Unusable.Message}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonNoTargets, Message: req.Unusable.Message}
 	case req.Unusable != nil:
 		return req.Unusable
 	case len(req.Groups) == 0, req.Empty && (forService || !b.ReportsNoTargets):
-		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
 	case forService && req.Class != nil && req.Class.Spec.Proxy != nil: // Proxies do not translate between IP families.
 		for _, a := range b.addressesByTargetFamily() {
 			if !slices.ContainsFunc(req.Groups, func(g v1alpha1.TargetGroup) bool { return translate.ServesFamily(&g, a.Family) }) {
-				return diag.Problemf(clusterv1.ReasonNoTargets, "none of the Service's Nodes or Pods has an %[1]s address, so connections to %[2]s are refused. "+
+				return diagnostic.Problemf(clusterv1.ReasonNoTargets, "none of the Service's Nodes or Pods has an %[1]s address, so connections to %[2]s are refused. "+
 					"Give them %[1]s addresses (for Nodes, with the kubelet's --node-ip), or remove %[1]s from spec.ipFamilies", a.Family, a.Value)
 			}
 			if slices.Contains(req.RejectedFamilies, a.Family) {
-				return diag.Problemf(clusterv1.ReasonNoTargets, "the %s addresses of the Service's Nodes or Pods are not allowed for this cluster, so connections to %s are refused. "+
+				return diagnostic.Problemf(clusterv1.ReasonNoTargets, "the %s addresses of the Service's Nodes or Pods are not allowed for this cluster, so connections to %s are refused. "+
 					"Ask the hub administrator to add their range to your cluster's allowed ranges (spec.targetCIDRs)", a.Family, a.Value)
 			}
 		}
 	}
 	for _, p := range b.Ignored {
 		if clusterv1.IsTrafficFailure(p.Reason) {
-			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
+			return &diagnostic.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
 		}
 	}
 	return nil
@@ -261,7 +261,7 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 
 // backendFailure returns a problem if a weighted backend has no usable target for one of the addresses.
 // It ignores backends with a priority, because their share goes to the others.
-func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *diag.Problem {
+func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *diagnostic.Problem {
 	for _, p := range req.LoadBalancer.Spec.Ports {
 		for _, backend := range p.Backends {
 			for _, a := range addresses {
@@ -270,7 +270,7 @@ func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *di
 				}
 				if len(backend.Selector) > 0 && backend.Weight > 0 && backend.Priority == 0 &&
 					(req.Unusable != nil || slices.Contains(req.RejectedFamilies, a.Family) || !slices.ContainsFunc(req.Groups, usable)) {
-					return diag.Problemf(clusterv1.ReasonNoTargets, "connections to port %d/%s may fail because a backend has no usable Node or Pod with an %s address; "+
+					return diagnostic.Problemf(clusterv1.ReasonNoTargets, "connections to port %d/%s may fail because a backend has no usable Node or Pod with an %s address; "+
 						"check that Pods are ready, and that the addresses are in the Tenant's spec.targetCIDRs", p.Port, cmp.Or(p.Protocol, clusterv1.ProtocolTCP), a.Family)
 				}
 			}
@@ -281,19 +281,19 @@ func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *di
 
 // targetSyncProblem returns the problem with the selected Machines or Nodes that the targetsync
 // controller reported in s, or the zero Problem if there is none.
-func targetSyncProblem(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
+func targetSyncProblem(kind targetstate.Kind, s *clusterv1.LoadBalancerStatus) diagnostic.Problem {
 	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsSynced)
 	switch {
 	case c == nil:
-		return diag.Problem{}
+		return diagnostic.Problem{}
 	case c.Status != metav1.ConditionTrue:
-		return diag.Problem{Reason: c.Reason, Message: c.Message}
+		return diagnostic.Problem{Reason: c.Reason, Message: c.Message}
 	case len(s.Targets) == 0:
-		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; label the intended targets, or correct the selector", kind)}
+		return diagnostic.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; label the intended targets, or correct the selector", kind)}
 	case len(s.ActiveTargets) == 0:
-		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target accepts new connections; see status.targets for the reasons"}
+		return diagnostic.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target accepts new connections; see status.targets for the reasons"}
 	}
-	return diag.Problem{}
+	return diagnostic.Problem{}
 }
 
 // PortErrors summarizes failed ports for a condition message.
@@ -306,7 +306,7 @@ func PortErrors(failed []clusterv1.PortStatus) string {
 		}
 		out = append(out, fmt.Sprintf("%s%s (%s)", name, p.Error, message))
 	}
-	return diag.Clauses(out, 3)
+	return diagnostic.Clauses(out, 3)
 }
 
 // copyProviderConditions copies the provider object's conditions to s, and removes those that the
@@ -315,7 +315,7 @@ func copyProviderConditions(s *clusterv1.LoadBalancerStatus, reported []metav1.C
 	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig} {
 		if c := meta.FindStatusCondition(reported, kind); c != nil {
 			next := *c
-			next.ObservedGeneration, next.Message = generation, diag.Sentence(c.Message)
+			next.ObservedGeneration, next.Message = generation, diagnostic.Sentence(c.Message)
 			conditions.Put(&s.Conditions, next)
 		} else {
 			meta.RemoveStatusCondition(&s.Conditions, kind)

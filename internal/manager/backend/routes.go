@@ -5,10 +5,10 @@ import (
 	"errors"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // RouteBackend is a Backend that serves Routes without a parent LoadBalancer. Every backend that
@@ -24,9 +24,9 @@ type RouteBackend interface {
 // RouteStatus is the state of a Route in a RouteBackend.
 type RouteStatus struct {
 	// Failure says why the Route is not served. It is nil if the Route is served.
-	Failure *diag.Problem
+	Failure *diagnostic.Problem
 	// Degraded lists the parts of the Route that are not served.
-	Degraded []diag.Problem
+	Degraded []diagnostic.Problem
 	// Addresses lists the IP addresses or hostnames at which clients reach the Route.
 	Addresses []string
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -28,10 +28,10 @@ type Status struct {
 	// AddressProblem and Degraded both set the Degraded condition, which shows only one cause.
 	// AddressProblem has the highest priority, then a problem with the selected Machines or Nodes,
 	// and then Degraded.
-	AddressProblem, Degraded *diag.Problem
+	AddressProblem, Degraded *diagnostic.Problem
 	// Ignored lists the settings that the backend could not apply, and any failures to forward
 	// traffic to the targets.
-	Ignored []ack.Problem
+	Ignored []proxystate.Problem
 	// Direct is the proxies' answer to a request for direct forwarding. It is nil until they all have one.
 	Direct *Outcome
 	// ReportsNoTargets is true if the backend itself reports when no target is serving.
@@ -86,7 +86,7 @@ func (r *Request) PortStatuses(check func(clusterv1.PortStatus) clusterv1.PortSt
 		} else if check != nil {
 			s = check(s)
 		}
-		s.Message = diag.Sentence(s.Message)
+		s.Message = diagnostic.Sentence(s.Message)
 		out = append(out, s)
 	}
 	return out
@@ -109,7 +109,7 @@ type ResourceState struct {
 	Reason, Message string
 	// Ports lists the LoadBalancer ports for which the backing object reports an error.
 	Ports        []clusterv1.PortStatus
-	Degraded     *diag.Problem
+	Degraded     *diagnostic.Problem
 	RequeueAfter time.Duration
 }
 

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // TargetPollInterval is how often to call TargetObserver.Observe if no watch reports changes to the
@@ -31,7 +31,7 @@ type TargetRequest struct {
 // not report a target as gone based on missing, stale or ambiguous information.
 type TargetObserver interface {
 	// Observe returns a function that gives the status of the target at an index of g.Spec.Targets.
-	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.TargetObservation, error)
+	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) targetstate.TargetObservation, error)
 	State() ObserverState
 }
 
@@ -58,7 +58,7 @@ type ObserverState struct {
 type TargetEntry struct {
 	// Version and Generation are the TargetGroup's resource version and generation when the target
 	// last changed.
-	Version    ack.Version
+	Version    proxystate.Version
 	Generation int64
 	// IdleSince is when the target stopped getting new connections. Backends that cannot count
 	// connections measure the drain timeout from it.
@@ -94,7 +94,7 @@ func (b *withProxies) State() ObserverState {
 	return s
 }
 
-func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	observeCurrent, err := b.current.Observe(ctx, g, entryOf)
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entr
 	if err != nil {
 		return nil, err
 	}
-	pending := map[int]lifecycle.TargetObservation{}
+	pending := map[int]targetstate.TargetObservation{}
 	for at := range g.Spec.Targets {
 		if !g.IsDraining(at) {
 			continue
@@ -112,7 +112,7 @@ func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entr
 			pending[at], b.waiting = s, true
 		}
 	}
-	return func(at int) lifecycle.TargetObservation {
+	return func(at int) targetstate.TargetObservation {
 		s := observeCurrent(at)
 		proxies, waits := pending[at]
 		switch {
@@ -121,7 +121,7 @@ func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entr
 		case s.Drained:
 			return proxies
 		}
-		s.WaitReason = strings.TrimSuffix(s.WaitReason, ".") + "; also waiting for proxies: " + ack.FormatWaiting(proxies.PendingProxies)
+		s.WaitReason = strings.TrimSuffix(s.WaitReason, ".") + "; also waiting for proxies: " + proxystate.FormatWaiting(proxies.PendingProxies)
 		return s
 	}, nil
 }

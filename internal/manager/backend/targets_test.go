@@ -5,25 +5,25 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // fixedObserver gives the same observation for every target.
-type fixedObserver lifecycle.TargetObservation
+type fixedObserver targetstate.TargetObservation
 
 func (f fixedObserver) State() ObserverState { return ObserverState{} }
 
 func (f fixedObserver) Observe(
 	context.Context, *v1alpha1.TargetGroup, func(*v1alpha1.Target) *TargetEntry,
-) (func(int) lifecycle.TargetObservation, error) {
-	return func(int) lifecycle.TargetObservation { return lifecycle.TargetObservation(f) }, nil
+) (func(int) targetstate.TargetObservation, error) {
+	return func(int) targetstate.TargetObservation { return targetstate.TargetObservation(f) }, nil
 }
 
 func TestWaitReasonContinuesProviderSentence(t *testing.T) {
 	observer := &withProxies{
 		current: fixedObserver{WaitReason: "Waiting for open connections to close."},
-		proxies: fixedObserver{PendingProxies: []ack.Waiting{{Proxy: "edge-1", Reason: "is unreachable"}}},
+		proxies: fixedObserver{PendingProxies: []proxystate.Waiting{{Proxy: "edge-1", Reason: "is unreachable"}}},
 	}
 	group := &v1alpha1.TargetGroup{}
 	group.Spec.Targets = []v1alpha1.Target{{Name: "first", State: v1alpha1.TargetDraining}}

@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -24,7 +24,7 @@ const maxLabels = 8
 const maxHostnames = 32
 
 // AllDelegations returns all of the hub's delegations. It reads every Tenant.
-func AllDelegations(ctx context.Context, c client.Reader) (policy.Delegations, error) {
+func AllDelegations(ctx context.Context, c client.Reader) (tenancy.Delegations, error) {
 	classes, err := listClasses(ctx, c)
 	if err != nil {
 		return nil, err
@@ -34,11 +34,11 @@ func AllDelegations(ctx context.Context, c client.Reader) (policy.Delegations, e
 	if err != nil {
 		return nil, err
 	}
-	return policy.Delegate(tenants, classes), nil
+	return tenancy.Delegate(tenants, classes), nil
 }
 
 // Delegations returns a part of the hub's delegations. It is correct only for the given names and wildcards.
-func Delegations(ctx context.Context, c client.Reader, hostnames []string) (policy.Delegations, error) {
+func Delegations(ctx context.Context, c client.Reader, hostnames []string) (tenancy.Delegations, error) {
 	if len(hostnames) == 0 {
 		return nil, nil
 	}
@@ -51,21 +51,21 @@ func Delegations(ctx context.Context, c client.Reader, hostnames []string) (poli
 	if err != nil {
 		return nil, err
 	}
-	return policy.Delegate(tenants, classes), nil
+	return tenancy.Delegate(tenants, classes), nil
 }
 
 // HostnameStatus returns which of its hostnames a Tenant gets.
-func HostnameStatus(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (policy.HostnameStatus, error) {
+func HostnameStatus(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (tenancy.HostnameStatus, error) {
 	classes, err := listClasses(ctx, c)
 	if err != nil {
-		return policy.HostnameStatus{}, err
+		return tenancy.HostnameStatus{}, err
 	}
 
-	tenants, err := tenantsByHostname(ctx, c, classes, policy.ClaimedHostnames(t, classes))
+	tenants, err := tenantsByHostname(ctx, c, classes, tenancy.ClaimedHostnames(t, classes))
 	if err != nil {
-		return policy.HostnameStatus{}, err
+		return tenancy.HostnameStatus{}, err
 	}
-	return policy.HostnameStatuses(tenants, classes)[t.Name], nil
+	return tenancy.HostnameStatuses(tenants, classes)[t.Name], nil
 }
 
 // Tenants returns the Tenants whose hostnames overlap those of t.
@@ -75,7 +75,7 @@ func Tenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) ([]*v1alp
 		return nil, err
 	}
 
-	tenants, err := tenantsByHostname(ctx, c, classes, policy.ClaimedHostnames(t, classes))
+	tenants, err := tenantsByHostname(ctx, c, classes, tenancy.ClaimedHostnames(t, classes))
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func usersOfHostnames[T client.Object](ctx context.Context, c client.Reader, emp
 	}
 
 	found := objectSet[T]{}
-	err = found.addIndexed(ctx, c, empty, byHostname, lookupKeys(policy.ClaimedHostnames(t, classes)))
+	err = found.addIndexed(ctx, c, empty, byHostname, lookupKeys(tenancy.ClaimedHostnames(t, classes)))
 	return slices.Collect(maps.Values(found)), err
 }
 
@@ -108,7 +108,7 @@ func listClasses(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.LoadB
 	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing LoadBalancerClasses: %w", err)
 	}
-	return policy.Items(list.Items), nil
+	return tenancy.Items(list.Items), nil
 }
 
 func allTenants(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.Tenant], error) {
@@ -116,7 +116,7 @@ func allTenants(ctx context.Context, c client.Reader) (iter.Seq[*v1alpha1.Tenant
 	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing Tenants: %w", err)
 	}
-	return policy.Items(list.Items), nil
+	return tenancy.Items(list.Items), nil
 }
 
 // tenantsByHostname returns the Tenants whose requested or generated names overlap any of hostnames.
@@ -165,7 +165,7 @@ func subdomainsOfClasses(hostnames []string, classes iter.Seq[*v1alpha1.LoadBala
 func Hostnames(o client.Object) (names []string) {
 	switch o := o.(type) {
 	case *v1alpha1.Tenant:
-		return policy.RequestedHostnames(o)
+		return tenancy.RequestedHostnames(o)
 	case *v1alpha1.Route:
 		for i := range o.Spec.VirtualHosts {
 			names = append(names, o.Spec.VirtualHosts[i].Hostnames...)
@@ -201,7 +201,7 @@ func indexKeys(hostnames []string) []string {
 	for _, name := range hostnames {
 		name = shorten(name)
 		keys.Insert(keyEqual + name)
-		for _, wildcard := range policy.WildcardsAbove(name) {
+		for _, wildcard := range tenancy.WildcardsAbove(name) {
 			keys.Insert(keyInside + wildcard)
 		}
 	}
@@ -218,7 +218,7 @@ func lookupKeys(hostnames []string) []string {
 	for _, name := range hostnames {
 		name = shorten(name)
 		keys.Insert(keyEqual + name)
-		for _, wildcard := range policy.WildcardsAbove(name) {
+		for _, wildcard := range tenancy.WildcardsAbove(name) {
 			keys.Insert(keyEqual + wildcard)
 		}
 		if strings.HasPrefix(name, "*.") {

@@ -1,7 +1,7 @@
 // Package overlap finds the objects whose hostnames or target ranges overlap given ones. It reads cache
 // indexes, so its cost does not depend on the number of other objects.
 //
-// The rules in package policy give the same result for the overlapping Tenants as for all Tenants.
+// The rules in package tenancy give the same result for the overlapping Tenants as for all Tenants.
 // All returned objects are shared with the cache, and must not be modified.
 package overlap
 

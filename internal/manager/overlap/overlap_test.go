@@ -12,7 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -162,7 +162,7 @@ func randomTenants(r *rand.Rand, domain string) (tenants []*v1alpha1.Tenant) {
 }
 
 // answers returns all that the manager asks about a hostname.
-func answers(d policy.Delegations, hostname string) string {
+func answers(d tenancy.Delegations, hostname string) string {
 	return fmt.Sprint(d.Owner(hostname), d.CoversOther(hostname, "a"), d.Foreign(hostname, "a"))
 }
 
@@ -195,11 +195,11 @@ func TestOverlappingTenantsGiveSameResultsAsAll(t *testing.T) {
 			part, err := Delegations(ctx, c, []string{hostname})
 			must(t, err)
 
-			want := answers(policy.Delegate(all, classes), hostname)
+			want := answers(tenancy.Delegate(all, classes), hostname)
 			if got := answers(part, hostname); got != want {
 				t.Errorf("seed %d: got %s for %s, want %s", seed, got, hostname, want)
 			}
-			if want != answers(policy.Delegate(others, classes), hostname) && !contains(affectedRoutes, route) {
+			if want != answers(tenancy.Delegate(others, classes), hostname) && !contains(affectedRoutes, route) {
 				t.Errorf("seed %d: the Route for %s is affected, but was not found", seed, hostname)
 			}
 		}
@@ -209,18 +209,18 @@ func TestOverlappingTenantsGiveSameResultsAsAll(t *testing.T) {
 			narrower, narrowerErr := NarrowerTenants(ctx, c, tenant)
 			must(t, errors.Join(statusErr, narrowerErr))
 
-			if want := policy.HostnameStatuses(all, classes)[tenant.Name]; !reflect.DeepEqual(status, want) {
+			if want := tenancy.HostnameStatuses(all, classes)[tenant.Name]; !reflect.DeepEqual(status, want) {
 				t.Errorf("seed %d: got %+v for Tenant %s, want %+v", seed, status, tenant.Name, want)
 			}
-			if !reflect.DeepEqual(status, policy.HostnameStatuses(others, classes)[tenant.Name]) && !contains(affectedTenants, tenant) {
+			if !reflect.DeepEqual(status, tenancy.HostnameStatuses(others, classes)[tenant.Name]) && !contains(affectedTenants, tenant) {
 				t.Errorf("seed %d: the hostnames of Tenant %s are affected, but it was not found", seed, tenant.Name)
 			}
 
-			excluded := policy.ExcludedTargetCIDRs(tenant, narrower, nil)
-			if want := policy.ExcludedTargetCIDRs(tenant, all, nil); !slices.Equal(excluded, want) {
+			excluded := tenancy.ExcludedTargetCIDRs(tenant, narrower, nil)
+			if want := tenancy.ExcludedTargetCIDRs(tenant, all, nil); !slices.Equal(excluded, want) {
 				t.Errorf("seed %d: Tenant %s excludes %q, want %q", seed, tenant.Name, excluded, want)
 			}
-			if !slices.Equal(excluded, policy.ExcludedTargetCIDRs(tenant, others, nil)) && !contains(slices.Collect(broader), tenant) {
+			if !slices.Equal(excluded, tenancy.ExcludedTargetCIDRs(tenant, others, nil)) && !contains(slices.Collect(broader), tenant) {
 				t.Errorf("seed %d: the targets of Tenant %s are affected, but it was not found", seed, tenant.Name)
 			}
 		}

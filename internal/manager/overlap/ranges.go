@@ -7,14 +7,14 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // NarrowerTenants returns the Tenants that have a target range inside a broader one of t.
 func NarrowerTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (iter.Seq[*v1alpha1.Tenant], error) {
 	var keys []string
-	for _, p := range policy.TargetRanges(t) {
+	for _, p := range tenancy.TargetRanges(t) {
 		keys = append(keys, keyInside+p.String())
 	}
 	return tenantsByRange(ctx, c, keys)
@@ -23,7 +23,7 @@ func NarrowerTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (
 // BroaderTenants returns the Tenants that have a target range around a narrower one of t.
 func BroaderTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (iter.Seq[*v1alpha1.Tenant], error) {
 	var keys []string
-	for _, p := range policy.TargetRanges(t) {
+	for _, p := range tenancy.TargetRanges(t) {
 		keys = append(keys, broaderKeys(keyEqual, p)...)
 	}
 	return tenantsByRange(ctx, c, keys)
@@ -36,7 +36,7 @@ func tenantsByRange(ctx context.Context, c client.Reader, keys []string) (iter.S
 }
 
 func rangeKeysOf(o client.Object) (keys []string) {
-	for _, p := range policy.TargetRanges(o.(*v1alpha1.Tenant)) {
+	for _, p := range tenancy.TargetRanges(o.(*v1alpha1.Tenant)) {
 		keys = append(keys, keyEqual+p.String())
 		keys = append(keys, broaderKeys(keyInside, p)...)
 	}

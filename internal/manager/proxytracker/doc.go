@@ -1,5 +1,5 @@
 // Package proxytracker combines each Proxy, its Lease and its ProxyReports into an immutable
-// ack.Proxy, and notifies subscribers of changes.
+// proxystate.Proxy, and notifies subscribers of changes.
 //
 // It watches ProxyReports with its own reflector instead of an informer, because it must know the
 // resource version up to which it has received all reports.

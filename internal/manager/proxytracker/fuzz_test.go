@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // A proxy reports the resource versions that it has applied in both its status and its Lease.
@@ -28,13 +28,13 @@ func FuzzLease(f *testing.F) {
 		l.Annotations[v1alpha1.AnnotationSequence] = seq
 		tracker.AddInitialLease(l)
 		got := onlyProxy(t, tracker).Applied
-		upperBound := ack.Vector{ack.Addresses: 5}
+		upperBound := proxystate.Vector{proxystate.Addresses: 5}
 		var reported v1alpha1.ResourceVersions
 		n, err := strconv.ParseInt(seq, 10, 64)
 		if instanceID == p.Status.InstanceID && json.Unmarshal([]byte(applied), &reported) == nil && (seq == "" || err == nil && n <= p.Status.Sequence) {
-			upperBound = upperBound.Max(ack.ParseVector(reported))
+			upperBound = upperBound.Max(proxystate.ParseVector(reported))
 		}
-		if !upperBound.Reaches(got) || !got.Reaches(ack.Vector{ack.Addresses: 5}) {
+		if !upperBound.Reaches(got) || !got.Reaches(proxystate.Vector{proxystate.Addresses: 5}) {
 			t.Fatalf("got applied versions %+v, want between those of the status and %+v", got, upperBound)
 		}
 	})

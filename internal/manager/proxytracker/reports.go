@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
 )
@@ -55,7 +55,7 @@ func (s reportStore) Replace(list []any, version string) error {
 	s.f.mu.Lock()
 	reached := s.f.reportVersion
 	s.f.mu.Unlock()
-	if v, err := ack.ParseVersion(version); err == nil && v < reached {
+	if v, err := proxystate.ParseVersion(version); err == nil && v < reached {
 		s.f.onRollback("the list of ProxyReports", strconv.FormatUint(uint64(reached), 10), version)
 	}
 	s.f.mu.Lock()
@@ -94,7 +94,7 @@ func (reportStore) Resync() error { return nil }
 
 // advance records that all reports up to version were received. The caller must hold f.mu.
 func (f *Tracker) advance(version string) {
-	v, err := ack.ParseVersion(version)
+	v, err := proxystate.ParseVersion(version)
 	if err != nil || v <= f.reportVersion {
 		return
 	}
@@ -104,7 +104,7 @@ func (f *Tracker) advance(version string) {
 		// A Proxy's status holds the resource version of its latest ProxyReport. If the ProxyReport
 		// watch has just reached that version, the reports are now current, so re-evaluate the proxy's
 		// pool.
-		if written, err := ack.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
+		if written, err := proxystate.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
 			f.invalidate(p.Spec.Pool)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -19,7 +19,7 @@ func TestLeaseFromBeforeRestoreIsIgnored(t *testing.T) {
 	l := leaseOf("b", `{"addresses":"900"}`, 1)
 	l.Annotations[v1alpha1.AnnotationSequence] = "4"
 	f.SetLease(l)
-	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 900 || p.Frozen() || !f.OutOfSync().None() {
+	if p := onlyProxy(t, f); p.Applied[proxystate.Addresses] != 900 || p.Frozen() || !f.OutOfSync().None() {
 		t.Fatalf("%+v", p)
 	}
 	changed := px.DeepCopy()
@@ -29,13 +29,13 @@ func TestLeaseFromBeforeRestoreIsIgnored(t *testing.T) {
 	if p := onlyProxy(t, f); len(p.Applied) != 0 || !p.Frozen() || p.HubChanged != v1alpha1.ReasonHubRestored || p.Epoch != 2 {
 		t.Errorf("got %+v, want a frozen proxy without applied versions", p)
 	}
-	if outOfSync := f.OutOfSync(); len(outOfSync.Frozen) != 1 || !strings.Contains(ack.FrozenMessage(outOfSync.Frozen), px.Name) {
+	if outOfSync := f.OutOfSync(); len(outOfSync.Frozen) != 1 || !strings.Contains(proxystate.FrozenMessage(outOfSync.Frozen), px.Name) {
 		t.Errorf("%+v", outOfSync)
 	}
 	back := changed.DeepCopy()
-	back.Status.Sequence, back.Status.AppliedResourceVersions, back.Status.Conditions[0].Status = 6, map[string]string{ack.Addresses: "7"}, metav1.ConditionFalse
+	back.Status.Sequence, back.Status.AppliedResourceVersions, back.Status.Conditions[0].Status = 6, map[string]string{proxystate.Addresses: "7"}, metav1.ConditionFalse
 	f.SetProxy(back)
-	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 7 || p.Frozen() || !f.OutOfSync().None() {
+	if p := onlyProxy(t, f); p.Applied[proxystate.Addresses] != 7 || p.Frozen() || !f.OutOfSync().None() {
 		t.Errorf("got %+v, want a resynchronized proxy at version 7", p)
 	}
 }

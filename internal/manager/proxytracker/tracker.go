@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/util/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -74,13 +74,13 @@ type Tracker struct {
 
 	mu            sync.Mutex
 	proxies       map[string]*v1alpha1.Proxy
-	leases        map[string]ack.Lease
+	leases        map[string]proxystate.Lease
 	expired       map[string]bool // The names of expired Leases.
-	liveness      *ack.Liveness
+	liveness      *proxystate.Liveness
 	reports       map[string]map[string]*v1alpha1.ProxyReport // Keyed by proxy, then namespace.
-	reportVersion ack.Version
-	views         map[string][]*ack.Proxy // Keyed by pool and built on demand.
-	outOfSync     *ack.Blockers           // Caches the result of OutOfSync.
+	reportVersion proxystate.Version
+	views         map[string][]*proxystate.Proxy // Keyed by pool and built on demand.
+	outOfSync     *proxystate.Blockers           // Caches the result of OutOfSync.
 	change        Change
 	subs          []func(Change)
 
@@ -95,12 +95,12 @@ func New(o Options) *Tracker {
 	if o.OnRollback == nil {
 		o.OnRollback = func(string, string, string) {}
 	}
-	liveness := ack.NewLiveness()
+	liveness := proxystate.NewLiveness()
 	liveness.Timeout = cmp.Or(o.LeaseTimeout, liveness.Timeout)
 	return &Tracker{
 		log: o.Logger, now: o.Now, lease: o.Lease, onRollback: o.OnRollback,
-		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]ack.Lease{}, expired: map[string]bool{}, liveness: liveness,
-		reports: map[string]map[string]*v1alpha1.ProxyReport{}, views: map[string][]*ack.Proxy{}, change: newChange(),
+		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]proxystate.Lease{}, expired: map[string]bool{}, liveness: liveness,
+		reports: map[string]map[string]*v1alpha1.ProxyReport{}, views: map[string][]*proxystate.Proxy{}, change: newChange(),
 		changed: make(chan struct{}, 1), rearm: make(chan struct{}, 1), reportsSynced: make(chan struct{}),
 	}
 }
@@ -110,13 +110,13 @@ func New(o Options) *Tracker {
 func (f *Tracker) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
 
 // Pool returns the proxies of a pool sorted by name. The caller must not modify the slice.
-func (f *Tracker) Pool(pool string) []*ack.Proxy {
+func (f *Tracker) Pool(pool string) []*proxystate.Proxy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.pool(pool)
 }
 
-func (f *Tracker) pool(pool string) []*ack.Proxy {
+func (f *Tracker) pool(pool string) []*proxystate.Proxy {
 	views, ok := f.views[pool]
 	if !ok {
 		for _, p := range f.proxies {
@@ -124,39 +124,39 @@ func (f *Tracker) pool(pool string) []*ack.Proxy {
 				views = append(views, f.view(p))
 			}
 		}
-		slices.SortFunc(views, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
+		slices.SortFunc(views, func(a, b *proxystate.Proxy) int { return cmp.Compare(a.Name, b.Name) })
 		f.views[pool] = views
 	}
 	return views
 }
 
 // All returns the proxies of all pools.
-func (f *Tracker) All() []*ack.Proxy {
+func (f *Tracker) All() []*proxystate.Proxy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all()
 }
 
-func (f *Tracker) all() []*ack.Proxy {
+func (f *Tracker) all() []*proxystate.Proxy {
 	pools := map[string]struct{}{}
 	for _, p := range f.proxies {
 		pools[p.Spec.Pool] = struct{}{}
 	}
-	var out []*ack.Proxy
+	var out []*proxystate.Proxy
 	for pool := range pools {
 		out = append(out, f.pool(pool)...)
 	}
-	slices.SortFunc(out, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b *proxystate.Proxy) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
 // OutOfSync returns the proxies that may serve addresses of which the hub has no record, which
 // makes allocating and releasing unsafe. The result must not be modified.
-func (f *Tracker) OutOfSync() *ack.Blockers {
+func (f *Tracker) OutOfSync() *proxystate.Blockers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.outOfSync == nil {
-		t := ack.FindBlockers(f.all())
+		t := proxystate.FindBlockers(f.all())
 		f.outOfSync = &t
 	}
 	return f.outOfSync
@@ -171,9 +171,9 @@ func (f *Tracker) LastSeen(proxy string) time.Time {
 }
 
 // view combines a Proxy with its Lease and reports. The caller must hold f.mu.
-func (f *Tracker) view(p *v1alpha1.Proxy) *ack.Proxy {
-	written, err := ack.ParseVersion(p.Status.ReportResourceVersion)
-	return ack.NewProxy(p, ack.Observation{
+func (f *Tracker) view(p *v1alpha1.Proxy) *proxystate.Proxy {
+	written, err := proxystate.ParseVersion(p.Status.ReportResourceVersion)
+	return proxystate.NewProxy(p, proxystate.Observation{
 		Lease:          f.leases[p.Name],
 		Live:           !f.expired[p.Name] && !f.liveness.LastSeen(p.Name).IsZero(),
 		Renewed:        f.liveness.Renewed(p.Name),
@@ -263,7 +263,7 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 		delete(f.expired, l.Name)
 		wake.Signal(f.rearm)
 	}
-	parsed, err := ack.ParseLease(l.Annotations)
+	parsed, err := proxystate.ParseLease(l.Annotations)
 	if err != nil {
 		f.log.Warn("proxy Lease has invalid annotations, so the manager cannot tell which changes the proxy has applied",
 			"proxy", l.Name, "err", err)

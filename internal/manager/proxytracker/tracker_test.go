@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -24,7 +24,7 @@ func newTracker(lease func(context.Context, string) (*coordinationv1.Lease, erro
 func proxyAt(reports, addresses string) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "u"}, Spec: v1alpha1.ProxySpec{Pool: "edge"},
-		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: addresses}},
+		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports, AppliedResourceVersions: v1alpha1.ResourceVersions{proxystate.Addresses: addresses}},
 	}
 }
 
@@ -44,7 +44,7 @@ func reportAt(version, instanceID string, rejected ...string) *v1alpha1.ProxyRep
 	return r
 }
 
-func onlyProxy(t *testing.T, f *Tracker) *ack.Proxy {
+func onlyProxy(t *testing.T, f *Tracker) *proxystate.Proxy {
 	t.Helper()
 	all := f.Pool("edge")
 	if len(all) != 1 {
@@ -147,15 +147,15 @@ func TestLeaseCarriesAppliedVersions(t *testing.T) {
 		t.Error("proxy is live without a Lease")
 	}
 	f.AddInitialLease(leaseOf("b", `{"addresses":"9"}`, 1))
-	if p := onlyProxy(t, f); !p.Live || p.Renewed || !p.Reported || p.Applied[ack.Addresses] != 9 {
+	if p := onlyProxy(t, f); !p.Live || p.Renewed || !p.Reported || p.Applied[proxystate.Addresses] != 9 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("b", `{"addresses":"7"}`, 2))
-	if p := onlyProxy(t, f); !p.Renewed || p.Applied[ack.Addresses] != 7 {
+	if p := onlyProxy(t, f); !p.Renewed || p.Applied[proxystate.Addresses] != 7 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("c", `{"addresses":"99"}`, 3))
-	if p := onlyProxy(t, f); p.Reported || p.Applied[ack.Addresses] != 5 {
+	if p := onlyProxy(t, f); p.Reported || p.Applied[proxystate.Addresses] != 5 {
 		t.Errorf("got %+v, want the versions in another instance's Lease to be ignored", p)
 	} else if !p.Restarting {
 		t.Error("proxy is not marked as restarting")
@@ -184,16 +184,16 @@ func TestLeaseRequiresMatchingStatus(t *testing.T) {
 	l := leaseOf("b", `{"addresses":"9"}`, 1)
 	l.Annotations[v1alpha1.AnnotationSequence] = "4"
 	f.SetLease(l)
-	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 5 {
-		t.Errorf("got applied version %d before the matching status arrived, want 5", p.Applied[ack.Addresses])
+	if p := onlyProxy(t, f); p.Applied[proxystate.Addresses] != 5 {
+		t.Errorf("got applied version %d before the matching status arrived, want 5", p.Applied[proxystate.Addresses])
 	} else if !p.Live || p.Renewed || len(f.OutOfSync().Unverified) != 1 {
 		t.Errorf("got %+v, want an unverified proxy until the matching status arrives", p)
 	}
 	next := px.DeepCopy()
 	next.Status.Sequence = 4
 	f.SetProxy(next)
-	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 9 || !p.Renewed || !f.OutOfSync().None() {
-		t.Errorf("got applied version %d and renewed = %v, want 9 and true", p.Applied[ack.Addresses], p.Renewed)
+	if p := onlyProxy(t, f); p.Applied[proxystate.Addresses] != 9 || !p.Renewed || !f.OutOfSync().None() {
+		t.Errorf("got applied version %d and renewed = %v, want 9 and true", p.Applied[proxystate.Addresses], p.Renewed)
 	}
 }
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/telemetry/origin"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 

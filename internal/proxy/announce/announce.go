@@ -17,7 +17,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"k8s.io/apimachinery/pkg/util/sets"
 )

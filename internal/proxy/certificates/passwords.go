@@ -3,7 +3,7 @@ package certificates
 import (
 	"maps"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // updatePasswords makes the password files in pairs the current ones, and reports whether they changed.

@@ -3,7 +3,7 @@ package certificates
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestOnlyTrustedHubChangesPasswords(t *testing.T) {

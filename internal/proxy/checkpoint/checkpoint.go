@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"k8s.io/apimachinery/pkg/types"
 )

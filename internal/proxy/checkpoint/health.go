@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // The health file lists the failing health checks. A proxy sends traffic to targets that it has not

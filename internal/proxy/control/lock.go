@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"golang.org/x/sys/unix"
 )
 

@@ -1,7 +1,7 @@
 package monitor
 
 import (
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -6,7 +6,7 @@ package monitor
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // pathKind is equal for ports whose connections take the same way through the host.

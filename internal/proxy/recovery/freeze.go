@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -210,11 +210,11 @@ func (f *Frozen) Describe(missing []string) string {
 		all := slices.Sorted(maps.Keys(f.Claims))
 		if len(missing) > 0 {
 			return message + fmt.Sprintf("in namespaces (%s); recreate those missing or terminating (%s) and their Tenants",
-				diag.List(all, maxNames), diag.List(missing, maxNames))
+				diagnostic.List(all, maxNames), diagnostic.List(missing, maxNames))
 		}
 		return message + fmt.Sprintf("in namespaces (%s) until the manager recreates their Addresses, such as %s",
-			diag.List(all, maxNames), f.Claims[all[0]][0].Address)
+			diagnostic.List(all, maxNames), f.Claims[all[0]][0].Address)
 	}
 	return message + fmt.Sprintf("in namespaces (%s) until their agents sync; check that each has a Tenant and a running agent",
-		diag.List(f.Namespaces, maxNames))
+		diagnostic.List(f.Namespaces, maxNames))
 }

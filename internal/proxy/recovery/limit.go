@@ -5,9 +5,9 @@ import (
 	"sort"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/translate"
 )
 
 // A namespace retains up to retainedGroups deleted TargetGroups, plus retainedGroupsPerAddress for
@@ -32,9 +32,9 @@ func (p *Store) excessGroups(changes []watch.Change) (excess []watch.Key) {
 		}
 	}
 	for namespace, groups := range retained {
-		slices.SortFunc(groups, policy.CompareAge[*v1alpha1.TargetGroup])
+		slices.SortFunc(groups, tenancy.CompareAge[*v1alpha1.TargetGroup])
 		keep := min(len(groups), retainedGroups+retainedGroupsPerAddress*p.allocatedIn[namespace])
-		t := policy.TenantOf(namespace, tenantsIn(&p.effective))
+		t := tenancy.TenantOf(namespace, tenantsIn(&p.effective))
 		if t != nil && t.Spec.Quota != nil && t.Spec.Quota.Targets != nil {
 			var live []*v1alpha1.TargetGroup
 			for k, g := range p.effective[watch.TargetGroups] {

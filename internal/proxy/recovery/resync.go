@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -92,8 +92,8 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 		out = append(out, p.advance(eligible, touched)...)
 	}
 	for {
-		observed := policy.TenantsByNamespace(tenantsIn(&p.observed))
-		effective := policy.TenantsByNamespace(tenantsIn(&p.effective))
+		observed := tenancy.TenantsByNamespace(tenantsIn(&p.observed))
+		effective := tenancy.TenantsByNamespace(tenantsIn(&p.effective))
 		resynced := map[string]bool{}
 		for ns := range p.pending {
 			if len(p.claimsByNamespace[ns]) == 0 && p.canResyncNamespace(ns, observed[ns], effective[ns]) {

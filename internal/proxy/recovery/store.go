@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -121,7 +121,7 @@ func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 // counts as a deletion, so that traffic continues until the manager accepts a recreated Tenant.
 func losesEffect(old, next watch.Object) bool {
 	t, ok := old.(*v1alpha1.Tenant)
-	return ok && t.InEffect() && policy.TenantEffectChanged(old, next)
+	return ok && t.InEffect() && tenancy.TenantEffectChanged(old, next)
 }
 
 // shouldRetain reports whether to keep using an object that has disappeared from the hub. This is
@@ -153,7 +153,7 @@ func (p *Store) hasTenant(namespace string) bool {
 			inHub = append(inHub, x.(*v1alpha1.Tenant))
 		}
 	}
-	return policy.TenantOf(namespace, slices.Values(inHub)) != nil
+	return tenancy.TenantOf(namespace, slices.Values(inHub)) != nil
 }
 
 func (p *Store) hasRetainedLoadBalancer(namespace string) bool {

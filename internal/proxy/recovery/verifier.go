@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"time"
 
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (
@@ -73,7 +73,7 @@ func (v *Verifier) Step(ctx context.Context) bool {
 		if resolved {
 			v.failures = 0 // Reset the backoff: the hub is still unverified only because another check was requested.
 		}
-	case errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(v.lastErr, ack.ErrUnorderedVersions):
+	case errors.Is(err, proxystate.ErrUnorderedVersions) && !errors.Is(v.lastErr, proxystate.ErrUnorderedVersions):
 		v.lastErr = err
 		v.Logger.Error("the hub's API server is not supported; keeping the last known configuration", "err", err)
 	default:

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // Update passes the latest State, and the changes that led to it, from the proxy's reconcile loop

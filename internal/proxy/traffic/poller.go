@@ -8,7 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // A poller pauses for a multiple of the time that a read took, which bounds its share of a CPU.

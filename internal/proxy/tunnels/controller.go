@@ -17,12 +17,13 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/backoff"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/tunnel"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/wake"
 	"golang.org/x/time/rate"
 )
 
@@ -97,14 +98,14 @@ type Controller struct {
 // tenantState is the reachability of one tenant.
 type tenantState struct {
 	// actual and reported are true for the lanes that answer.
-	actual, reported [tunnel.Lanes]bool
+	actual, reported [tunneladdr.Lanes]bool
 	recoveries       *rate.Limiter
 }
 
 // observe records the server's result, and returns true if the tenant's report changes.
 func (s *tenantState) observe(unreachable []int) bool {
 	before := s.reported
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		s.actual[lane] = !slices.Contains(unreachable, lane)
 		s.reported[lane] = s.reported[lane] && s.actual[lane]
 	}
@@ -239,7 +240,7 @@ func (c *Controller) step() bool {
 	err := c.configure(p)
 	status := v1alpha1.ProxyTunnel{Keys: c.keys.public, Endpoint: c.o.Endpoint}
 	if err != nil {
-		status.Error = diag.Truncate(err.Error(), maxErrorLength)
+		status.Error = diagnostic.Truncate(err.Error(), maxErrorLength)
 	}
 	unreachable := c.server.Unreachable()
 
@@ -332,7 +333,7 @@ func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 	}
 
 	if len(connected) > 0 {
-		c.o.Recheck(func(a netip.Addr) bool { return connected[tunnel.BlockOf(a)] })
+		c.o.Recheck(func(a netip.Addr) bool { return connected[tunneladdr.BlockOf(a)] })
 	}
 	return changed
 }

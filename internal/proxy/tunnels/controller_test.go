@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/tunnel"
@@ -75,7 +76,7 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 	f.class.Name = "edge"
 	f.class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge"}
 	f.class.Status.Tunnel = &v1alpha1.ClassTunnel{
-		AliasRange: tunnel.DefaultAliasRange,
+		AliasRange: tunneladdr.DefaultAliasRange,
 		Proxies:    []v1alpha1.TunnelPeer{{Name: "edge-1", Address: "240.0.0.2"}},
 	}
 	f.tenant.Name = "shop"
@@ -100,7 +101,7 @@ func (f *fixture) start() {
 		Interrupted: true,
 		NewServer:   func(func()) Server { return &f.host },
 		Recheck: func(matches func(netip.Addr) bool) {
-			if matches(tunnel.IPv6(netip.MustParseAddr("240.1.0.2"))) && !matches(netip.MustParseAddr("240.2.0.2")) {
+			if matches(tunneladdr.IPv6(netip.MustParseAddr("240.1.0.2"))) && !matches(netip.MustParseAddr("240.2.0.2")) {
 				f.host.do(func() { f.host.rechecks++ })
 			}
 		},
@@ -190,7 +191,7 @@ func TestKeysSurviveRestartAndRotateOncePublished(t *testing.T) {
 
 func TestStartWaitsForTunnels(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
-		if f.Settled() || len(f.Unreachable()["shop"]) != tunnel.Lanes {
+		if f.Settled() || len(f.Unreachable()["shop"]) != tunneladdr.Lanes {
 			t.Fatal("the tenant counts as connected")
 		}
 		f.setConnected(true)

@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
@@ -27,7 +28,7 @@ type plan struct {
 
 func newPlan(proxy, pool string, classes map[string]*v1alpha1.LoadBalancerClass, tenants map[string]*v1alpha1.Tenant) *plan {
 	p := &plan{}
-	byPool := policy.ClassesByPool(maps.Values(classes))
+	byPool := tenancy.ClassesByPool(maps.Values(classes))
 	for _, name := range slices.Sorted(slices.Values(byPool[pool])) {
 		if status := classes[name].Status.Tunnel; status != nil {
 			p.addClass(proxy, status)
@@ -37,8 +38,8 @@ func newPlan(proxy, pool string, classes map[string]*v1alpha1.LoadBalancerClass,
 		return p
 	}
 
-	owners := policy.TenantsByNamespace(maps.Values(tenants))
-	for _, t := range slices.SortedFunc(maps.Values(owners), policy.CompareAge[*v1alpha1.Tenant]) {
+	owners := tenancy.TenantsByNamespace(maps.Values(tenants))
+	for _, t := range slices.SortedFunc(maps.Values(owners), tenancy.CompareAge[*v1alpha1.Tenant]) {
 		// A terminating Tenant is served while its load balancers block the deletion.
 		if t.Status.Tunnel != nil && byPool.Allows(t, pool) {
 			p.addTenant(t)
@@ -78,7 +79,7 @@ func (p *plan) addTenant(t *v1alpha1.Tenant) {
 		lane := connector.Ordinal
 		for _, text := range []string{connector.Keys.Current, connector.Keys.Next} {
 			key, err := wgtypes.ParseKey(text)
-			if err == nil && lane >= 0 && lane < tunnel.Lanes {
+			if err == nil && lane >= 0 && lane < tunneladdr.Lanes {
 				tenant.Keys[lane] = append(tenant.Keys[lane], key)
 			}
 		}

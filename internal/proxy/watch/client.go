@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -94,7 +94,7 @@ func (c *Client) UID(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := ack.CheckVersions(ns.ResourceVersion); err != nil {
+	if err := proxystate.CheckVersions(ns.ResourceVersion); err != nil {
 		return "", err
 	}
 	return string(ns.UID), nil

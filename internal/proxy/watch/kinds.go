@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube/compact"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -35,7 +35,7 @@ const NumResources = Resource(len(kinds))
 // unkeyed so that omitting a field is a compile error.
 var kinds = [...]kind{
 	Addresses: {
-		ack.Addresses,
+		proxystate.Addresses,
 		v1alpha1.GroupVersion,
 		&v1alpha1.Address{},
 		&v1alpha1.AddressList{},
@@ -45,7 +45,7 @@ var kinds = [...]kind{
 		byProxyPool,
 	},
 	LoadBalancers: {
-		ack.LoadBalancers,
+		proxystate.LoadBalancers,
 		clusterv1.GroupVersion,
 		&clusterv1.LoadBalancer{},
 		&clusterv1.LoadBalancerList{},
@@ -55,7 +55,7 @@ var kinds = [...]kind{
 		byNamespace,
 	},
 	TargetGroups: {
-		ack.TargetGroups,
+		proxystate.TargetGroups,
 		v1alpha1.GroupVersion,
 		&v1alpha1.TargetGroup{},
 		&v1alpha1.TargetGroupList{},
@@ -65,7 +65,7 @@ var kinds = [...]kind{
 		byNamespace,
 	},
 	Classes: {
-		ack.Classes,
+		proxystate.Classes,
 		v1alpha1.GroupVersion,
 		&v1alpha1.LoadBalancerClass{},
 		&v1alpha1.LoadBalancerClassList{},
@@ -75,7 +75,7 @@ var kinds = [...]kind{
 		unsharded,
 	},
 	Routes: {
-		ack.Routes,
+		proxystate.Routes,
 		v1alpha1.GroupVersion,
 		&v1alpha1.Route{},
 		&v1alpha1.RouteList{},
@@ -85,7 +85,7 @@ var kinds = [...]kind{
 		byNamespace,
 	},
 	Tenants: {
-		ack.Tenants,
+		proxystate.Tenants,
 		v1alpha1.GroupVersion,
 		&v1alpha1.Tenant{},
 		&v1alpha1.TenantList{},

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 	"k8s.io/client-go/tools/cache"
 )
 

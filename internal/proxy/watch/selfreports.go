@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // ReportEvents holds the watch events for this proxy's ProxyReports since the last TakeReports.

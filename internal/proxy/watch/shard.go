@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -140,8 +140,8 @@ func (in *Inbox) updateScope() {
 }
 
 func (in *Inbox) replaceScope() {
-	classes := policy.ClassesByPool(valuesOf[*v1alpha1.LoadBalancerClass](in.known[Classes]))
-	tenants := policy.TenantsByNamespace(valuesOf[*v1alpha1.Tenant](in.known[Tenants]))
+	classes := tenancy.ClassesByPool(valuesOf[*v1alpha1.LoadBalancerClass](in.known[Classes]))
+	tenants := tenancy.TenantsByNamespace(valuesOf[*v1alpha1.Tenant](in.known[Tenants]))
 	next := &scope{replaced: make(chan struct{})}
 
 	if in.hasListed(Classes) {
@@ -185,7 +185,7 @@ func (in *Inbox) hasListed(resources ...Resource) bool {
 
 // otherPools returns the other proxy pools whose classes all publish their address ranges. The proxy needs
 // the Addresses of the remaining pools to refuse them as targets.
-func (in *Inbox) otherPools(classes policy.PoolClasses) sets.Set[string] {
+func (in *Inbox) otherPools(classes tenancy.PoolClasses) sets.Set[string] {
 	lacksRanges := func(name string) bool { return len(in.class(name).Status.AddressRanges) == 0 }
 
 	pools := sets.New[string]()
@@ -198,7 +198,7 @@ func (in *Inbox) otherPools(classes policy.PoolClasses) sets.Set[string] {
 }
 
 // otherNamespaces returns the namespaces of the Tenants that cannot use this pool and have no address in it.
-func (in *Inbox) otherNamespaces(classes policy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
+func (in *Inbox) otherNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := sets.New[string]()
 	for namespace, t := range tenants {
 		isRestricted := len(t.Spec.Classes) > 0 && !slices.ContainsFunc(t.Spec.Classes, in.isClassMissing)
@@ -209,7 +209,7 @@ func (in *Inbox) otherNamespaces(classes policy.PoolClasses, tenants map[string]
 	return namespaces
 }
 
-func (in *Inbox) keyNamespaces(classes policy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
+func (in *Inbox) keyNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := in.routeNamespaces(classes, tenants)
 	for namespace, t := range tenants {
 		if classes.Allows(t, in.pool) {
@@ -224,7 +224,7 @@ func (in *Inbox) keyNamespaces(classes policy.PoolClasses, tenants map[string]*v
 	return namespaces
 }
 
-func (in *Inbox) routeNamespaces(classes policy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
+func (in *Inbox) routeNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := sets.New[string]()
 	for use := range in.routes {
 		if slices.Contains(classes[in.pool], use.class) && tenants[use.namespace].AllowsClass(use.class) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/telemetry"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
 )

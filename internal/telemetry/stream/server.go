@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"github.com/coder/websocket"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"strconv"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	corev1 "k8s.io/api/core/v1"
 )
@@ -32,7 +33,7 @@ func Entries[T any](shards []corev1.ConfigMap) map[int]T {
 	for _, shard := range shards {
 		for key, value := range shard.Data {
 			index, err := strconv.Atoi(key)
-			if err != nil || index < tunnel.FirstTargetIndex || index > tunnel.LastTargetIndex || ShardName(index) != shard.Name {
+			if err != nil || index < tunneladdr.FirstTargetIndex || index > tunneladdr.LastTargetIndex || ShardName(index) != shard.Name {
 				continue
 			}
 			var entry T

@@ -19,10 +19,11 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (
@@ -106,11 +107,11 @@ func New(options Options) (*Connector, error) {
 
 // Configure applies a configuration. Call SetTargets first, because proxies use a connector once it answers.
 func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
-	if !config.Block.Addr().Is4() || config.Block != tunnel.BlockOf(config.Block.Addr()) {
+	if !config.Block.Addr().Is4() || config.Block != tunneladdr.BlockOf(config.Block.Addr()) {
 		return fmt.Errorf("%s is not a block of aliases", config.Block)
 	}
-	if config.Lane < 0 || config.Lane >= tunnel.Lanes {
-		return fmt.Errorf("lane %d does not exist; a tenant has %d connectors", config.Lane, tunnel.Lanes)
+	if config.Lane < 0 || config.Lane >= tunneladdr.Lanes {
+		return fmt.Errorf("lane %d does not exist; a tenant has %d connectors", config.Lane, tunneladdr.Lanes)
 	}
 	if config.PrivateKey == (tunnel.Key{}) {
 		return errors.New("the connector has no private key")

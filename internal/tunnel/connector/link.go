@@ -21,6 +21,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
@@ -207,7 +208,7 @@ func (l *link) Write(packets [][]byte, offset int) (int, error) {
 
 func (l *link) receivePing(ip header.Network, datagram header.UDP) bool {
 	to := addressOf(ip.DestinationAddress())
-	if tunnel.IndexOf(to) >= ping.Slots || len(datagram) < header.UDPMinimumSize || datagram.DestinationPort() != ping.Port {
+	if tunneladdr.IndexOf(to) >= ping.Slots || len(datagram) < header.UDPMinimumSize || datagram.DestinationPort() != ping.Port {
 		return false
 	}
 	if request, ok := ping.DecodeRequest(datagram.Payload()); ok {

@@ -11,9 +11,10 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (
@@ -54,8 +55,8 @@ func (p *proxy) overdue(now time.Time) time.Duration {
 
 func (p *proxy) route() wgtypes.PeerConfig {
 	var ranges []netip.Prefix
-	for lane := range tunnel.Lanes {
-		ranges = append(ranges, tunnel.BothForms(netip.PrefixFrom(tunnel.OnLane(p.Address, lane), 32))...)
+	for lane := range tunneladdr.Lanes {
+		ranges = append(ranges, tunneladdr.BothForms(netip.PrefixFrom(tunneladdr.OnLane(p.Address, lane), 32))...)
 	}
 	return tunnel.RouteTo(p.active, ranges...)
 }
@@ -272,7 +273,7 @@ func (c *Connector) greet(p *proxy) {
 func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.config.Block.Contains(to) || tunnel.LaneOf(to) != c.config.Lane {
+	if !c.config.Block.Contains(to) || tunneladdr.LaneOf(to) != c.config.Lane {
 		return
 	}
 	for _, p := range c.proxies {

@@ -7,7 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 )
 
@@ -43,13 +44,13 @@ func (t *targets) set(byIndex tunnel.Targets) {
 func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (netip.AddrPort, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	target := t.byIndex[tunnel.IndexOf(alias.Addr())]
+	target := t.byIndex[tunneladdr.IndexOf(alias.Addr())]
 	ports := target.TCP
 	if protocol == lb.UDP {
 		ports = target.UDP
 	}
 	address := target.Address.Unmap().WithZone("")
-	published := t.block.Contains(tunnel.IPv4(alias.Addr())) && slices.Contains(ports, alias.Port())
+	published := t.block.Contains(tunneladdr.IPv4(alias.Addr())) && slices.Contains(ports, alias.Port())
 	if !published || !address.IsGlobalUnicast() || lb.IsSensitive(address) {
 		return netip.AddrPort{}, false
 	}

@@ -16,8 +16,8 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 )
 
 const (
@@ -209,7 +209,7 @@ func (u *udpForwarder) relayReplies(f *flow) {
 
 // refuse sends "port unreachable". It quotes the alias on lane 0, as the proxy's conntrack knows it.
 func (u *udpForwarder) refuse(id flowID) {
-	quoted := udpPacket(id.proxy, netip.AddrPortFrom(tunnel.OnLane(id.alias.Addr(), 0), id.alias.Port()), nil)
+	quoted := udpPacket(id.proxy, netip.AddrPortFrom(tunneladdr.OnLane(id.alias.Addr(), 0), id.alias.Port()), nil)
 	message := append(make([]byte, header.ICMPv4MinimumSize), quoted...)
 	if id.alias.Addr().Is4() {
 		icmp := header.ICMPv4(message)

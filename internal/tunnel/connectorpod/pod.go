@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -53,7 +54,7 @@ type Pod struct {
 
 // LaneOf returns the ordinal in the name of a connector's Pod.
 func LaneOf(podName string) (int, error) {
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		if strings.HasSuffix(podName, fmt.Sprintf("-%d", lane)) {
 			return lane, nil
 		}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
@@ -27,7 +28,7 @@ func (f *fakeConnector) Configure(config tunnel.ConnectorConfig) error {
 func secretWith(t *testing.T, keys connectorstate.Keys) map[string][]byte {
 	t.Helper()
 	keys.Next = tunnel.Key{9}
-	state := connectorstate.State{Keys: [tunnel.Lanes]connectorstate.Keys{keys, keys}, Block: netip.MustParsePrefix("240.1.0.0/16")}
+	state := connectorstate.State{Keys: [tunneladdr.Lanes]connectorstate.Keys{keys, keys}, Block: netip.MustParsePrefix("240.1.0.0/16")}
 	data, err := state.Encode()
 	if err != nil {
 		t.Fatal(err)

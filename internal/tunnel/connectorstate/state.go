@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -30,7 +31,7 @@ type Keys struct {
 
 // State is the content of the Secret.
 type State struct {
-	Keys [tunnel.Lanes]Keys `json:"keys"`
+	Keys [tunneladdr.Lanes]Keys `json:"keys"`
 	// Block is invalid until the Tenant has had a tunnel.
 	Block   netip.Prefix          `json:"block"`
 	Proxies []v1alpha1.TunnelPeer `json:"proxies,omitempty"`

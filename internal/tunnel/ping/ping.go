@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 )
 
 const (
@@ -19,14 +19,14 @@ const (
 	// It must differ from the ports that a proxy opens on all addresses, such as that of its heartbeats.
 	Port = 7979
 	// Slots is the number of a connector's keys. Their addresses have the first indexes of its lane.
-	Slots = tunnel.PingIndex + 1
+	Slots = tunneladdr.PingIndex + 1
 
 	unit = 100 * time.Millisecond
 )
 
 // Address returns the address of one of a connector's keys.
 func Address(block netip.Prefix, lane, slot int) netip.Addr {
-	return tunnel.OnLane(tunnel.Alias(block, slot), lane)
+	return tunneladdr.OnLane(tunneladdr.Alias(block, slot), lane)
 }
 
 // Request is a proxy's message. Its durations are at most 25 seconds.

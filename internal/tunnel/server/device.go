@@ -15,6 +15,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
@@ -53,11 +54,11 @@ func openKernel(name string) (device, []wgtypes.Peer, error) {
 	d := kernelDevice{name: name, client: client}
 	existing, err := client.Device(name)
 	if err == nil {
-		err = d.Configure(wgtypes.Config{ListenPort: new(tunnel.Port)})
+		err = d.Configure(wgtypes.Config{ListenPort: new(tunneladdr.Port)})
 	}
 	if err != nil {
 		d.Close()
-		return nil, nil, fmt.Errorf("opening interface %s on UDP port %d: %w", name, tunnel.Port, err)
+		return nil, nil, fmt.Errorf("opening interface %s on UDP port %d: %w", name, tunneladdr.Port, err)
 	}
 	return d, existing.Peers, nil
 }
@@ -98,9 +99,9 @@ func openUserspace(name string, logger *slog.Logger) (device, error) {
 	}
 
 	d := userspace.New(&gatedTUN{Device: inner, heard: map[netip.Prefix]time.Time{}}, logger)
-	if err := errors.Join(d.Configure(wgtypes.Config{ListenPort: new(tunnel.Port)}), d.Up()); err != nil {
+	if err := errors.Join(d.Configure(wgtypes.Config{ListenPort: new(tunneladdr.Port)}), d.Up()); err != nil {
 		d.Close()
-		return nil, fmt.Errorf("listening on UDP port %d: %w", tunnel.Port, err)
+		return nil, fmt.Errorf("listening on UDP port %d: %w", tunneladdr.Port, err)
 	}
 	return d, nil
 }
@@ -130,10 +131,10 @@ func (*gatedTUN) MTU() (int, error) { return tunnel.MTU, nil }
 
 func (t *gatedTUN) Write(packets [][]byte, offset int) (int, error) {
 	for _, packet := range packets {
-		if source, _ := addressesOf(packet[offset:]); tunnel.IndexOf(source) < ping.Slots {
+		if source, _ := addressesOf(packet[offset:]); tunneladdr.IndexOf(source) < ping.Slots {
 			t.mu.Lock()
 			t.heard[hostPrefix(source)] = time.Now()
-			t.heard[tunnel.BlockOf(source)] = time.Now()
+			t.heard[tunneladdr.BlockOf(source)] = time.Now()
 			t.mu.Unlock()
 		}
 	}
@@ -149,8 +150,8 @@ func (t *gatedTUN) Read(packets [][]byte, sizes []int, offset int) (int, error) 
 
 	// One read returns the segments of one packet.
 	_, destination := addressesOf(packets[0][offset:])
-	key := tunnel.BlockOf(destination)
-	if tunnel.IndexOf(destination) < ping.Slots {
+	key := tunneladdr.BlockOf(destination)
+	if tunneladdr.IndexOf(destination) < ping.Slots {
 		key = hostPrefix(destination)
 	}
 	t.mu.Lock()

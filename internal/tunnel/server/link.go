@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 )
 
@@ -87,7 +88,7 @@ func sources(name string, address netip.Addr) []netip.Addr {
 	if err != nil || strings.TrimSpace(string(disabled)) != "0" {
 		return []netip.Addr{address}
 	}
-	return []netip.Addr{address, tunnel.IPv6(address)}
+	return []netip.Addr{address, tunneladdr.IPv6(address)}
 }
 
 // configureLink is idempotent. The address on lane 1 exists only in conntrack.
@@ -105,7 +106,7 @@ func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 		return err
 	}
 
-	ranges, own := tunnel.BothForms(config.AliasRange), sources(link.Attrs().Name, config.Address)
+	ranges, own := tunneladdr.BothForms(config.AliasRange), sources(link.Attrs().Name, config.Address)
 	for i, source := range own {
 		// The scope in IPv4, and deprecation in IPv6, keep the host from using the address elsewhere.
 		address := &netlink.Addr{IPNet: tunnel.IPNet(hostPrefix(source)), Scope: unix.RT_SCOPE_LINK}
@@ -142,7 +143,7 @@ func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 // checkRoutes fails unless the host sends aliases to an interface.
 func checkRoutes(link netlink.Link, config tunnel.ServerConfig) error {
 	for _, source := range sources(link.Attrs().Name, config.Address) {
-		routes, err := netlink.RouteGet(tunnel.OnLane(source, 1).AsSlice())
+		routes, err := netlink.RouteGet(tunneladdr.OnLane(source, 1).AsSlice())
 		if err != nil || len(routes) == 0 || routes[0].LinkIndex != link.Attrs().Index || !routes[0].Src.Equal(source.AsSlice()) {
 			return fmt.Errorf("the host does not route the alias range %s to %s; check `ip rule`", config.AliasRange, link.Attrs().Name)
 		}

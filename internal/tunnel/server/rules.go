@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
@@ -91,7 +92,7 @@ type rules struct {
 func newRules(name string) *rules {
 	return &rules{
 		table:    nft.Table{Family: unix.NFPROTO_INET, Name: name},
-		families: []family{newFamily(nft.IPv4(), tunnel.IPv4, 3, 3), newFamily(nft.IPv6(), tunnel.IPv6, 1, 4)},
+		families: []family{newFamily(nft.IPv4(), tunneladdr.IPv4, 3, 3), newFamily(nft.IPv6(), tunneladdr.IPv6, 1, 4)},
 	}
 }
 
@@ -142,8 +143,8 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	addLane := nft.Chain{Name: "add_lane"}
 
 	for i, f := range r.families {
-		aliases := tunnel.BothForms(config.AliasRange)[i]
-		first, second := f.form(config.Address).AsSlice(), f.form(tunnel.OnLane(config.Address, 1)).AsSlice()
+		aliases := tunneladdr.BothForms(config.AliasRange)[i]
+		first, second := f.form(config.Address).AsSlice(), f.form(tunneladdr.OnLane(config.Address, 1)).AsSlice()
 		withoutLane := f.mask(0xff, laneBit-1)
 
 		arrive.Add(f.Match(), within(f.Destination(), aliases), notBroadcast(f), drop)
@@ -184,7 +185,7 @@ func (r *rules) readLanes() (map[netip.Prefix]int, error) {
 	lanes := map[netip.Prefix]int{}
 	for _, e := range elements {
 		address, _ := netip.AddrFromSlice(e.Key)
-		lanes[tunnel.BlockOf(address)] = 1
+		lanes[tunneladdr.BlockOf(address)] = 1
 	}
 	return lanes, nil
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
@@ -100,7 +101,7 @@ func (s *Server) unlock() {
 // Configure applies a configuration, and writes only what has changed. If the host fails, Run retries.
 func (s *Server) Configure(config tunnel.ServerConfig) error {
 	config.AliasRange = config.AliasRange.Masked()
-	if !config.Address.Is4() || !config.AliasRange.Contains(config.Address) || tunnel.LaneOf(config.Address) != 0 {
+	if !config.Address.Is4() || !config.AliasRange.Contains(config.Address) || tunneladdr.LaneOf(config.Address) != 0 {
 		return fmt.Errorf("the tunnel address %s is not on lane 0 of the alias range %s", config.Address, config.AliasRange)
 	}
 	if config.PrivateKey == (tunnel.Key{}) {
@@ -173,7 +174,7 @@ func (s *Server) setUp() error {
 		}
 	}
 	if err := configureLink(s.link, *s.config); err != nil {
-		return fmt.Errorf("configuring interface %s on UDP port %d: %w", s.options.Name, tunnel.Port, err)
+		return fmt.Errorf("configuring interface %s on UDP port %d: %w", s.options.Name, tunneladdr.Port, err)
 	}
 	return cmp.Or(s.rules.update(s.lanes()), s.listen(), checkRoutes(s.link, *s.config))
 }
@@ -215,7 +216,7 @@ func (s *Server) openDevice(lanes map[netip.Prefix]int) (err error) {
 func (s *Server) adopt(peer wgtypes.Peer) bool {
 	for _, allowed := range peer.AllowedIPs {
 		prefix := prefixOf(&allowed)
-		if t := s.tenants[tunnel.BlockOf(prefix.Addr())]; t != nil && prefix.IsSingleIP() {
+		if t := s.tenants[tunneladdr.BlockOf(prefix.Addr())]; t != nil && prefix.IsSingleIP() {
 			return t.adopt(peer, prefix.Addr())
 		}
 	}
@@ -226,7 +227,7 @@ func (s *Server) syncPeers() error {
 	var removals, additions []wgtypes.PeerConfig
 	for block, t := range s.tenants {
 		if spec, ok := s.specs[block]; !ok || spec.Namespace != t.namespace {
-			removed, _ := t.setKeys([tunnel.Lanes][]tunnel.Key{})
+			removed, _ := t.setKeys([tunneladdr.Lanes][]tunnel.Key{})
 			removals = append(removals, removed...)
 			delete(s.tenants, block)
 			s.changed = true
@@ -311,7 +312,7 @@ func (s *Server) readReplies(socket *net.UDPConn) {
 		}
 		if reply, ok := ping.DecodeReply(buffer[:n]); ok {
 			s.mu.Lock()
-			if t := s.tenants[tunnel.BlockOf(from.Addr())]; t != nil {
+			if t := s.tenants[tunneladdr.BlockOf(from.Addr())]; t != nil {
 				t.receive(from.Addr(), reply)
 			}
 			s.mu.Unlock()
@@ -417,7 +418,7 @@ func (s *Server) Unreachable() map[string][]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unreachable := map[string][]int{}
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		for _, namespace := range s.refused {
 			unreachable[namespace] = append(unreachable[namespace], lane)
 		}

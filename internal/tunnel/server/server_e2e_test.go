@@ -21,6 +21,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/server"
@@ -35,11 +36,11 @@ type lab struct {
 	config        tunnel.ServerConfig
 	server        *server.Server
 	stopServer    func()
-	configs       [tunnel.Lanes]tunnel.ConnectorConfig
-	connectors    [tunnel.Lanes]*connector.Connector
-	stopConnector [tunnel.Lanes]func()
+	configs       [tunneladdr.Lanes]tunnel.ConnectorConfig
+	connectors    [tunneladdr.Lanes]*connector.Connector
+	stopConnector [tunneladdr.Lanes]func()
 	nextServerKey tunnel.Key
-	nextKeys      [tunnel.Lanes]tunnel.Key
+	nextKeys      [tunneladdr.Lanes]tunnel.Key
 	aliases       []netip.Addr
 	// open counts the target's connections.
 	open atomic.Int32
@@ -63,12 +64,12 @@ func inLab(t *testing.T, test func(*lab)) {
 	l.shell("ip link set lo up && ip address add 10.0.0.1/32 dev lo && echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
 	l.serveTarget()
 	tenant := tunnel.Tenant{Namespace: "a", Block: netip.MustParsePrefix("240.1.0.0/16")}
-	l.aliases = []netip.Addr{tunnel.Alias(tenant.Block, 2), tunnel.IPv6(tunnel.Alias(tenant.Block, 2))}
-	l.config.AliasRange, l.config.Address = netip.MustParsePrefix(tunnel.DefaultAliasRange), netip.MustParseAddr("240.0.0.2")
+	l.aliases = []netip.Addr{tunneladdr.Alias(tenant.Block, 2), tunneladdr.IPv6(tunneladdr.Alias(tenant.Block, 2))}
+	l.config.AliasRange, l.config.Address = netip.MustParsePrefix(tunneladdr.DefaultAliasRange), netip.MustParseAddr("240.0.0.2")
 	l.config.PrivateKey, l.nextServerKey = l.newKey(), l.newKey()
 	proxy := tunnel.Proxy{Name: "p", Address: l.config.Address, Endpoint: "10.0.0.1:7981"}
 	proxy.Keys = []tunnel.Key{l.nextServerKey.PublicKey(), l.config.PrivateKey.PublicKey()}
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		l.configs[lane] = tunnel.ConnectorConfig{Block: tenant.Block, Lane: lane, PrivateKey: l.newKey(), Proxies: []tunnel.Proxy{proxy}}
 		l.nextKeys[lane] = l.newKey()
 		tenant.Keys[lane] = []tunnel.Key{l.configs[lane].PrivateKey.PublicKey(), l.nextKeys[lane].PublicKey()}
@@ -77,7 +78,7 @@ func inLab(t *testing.T, test func(*lab)) {
 	l.startServer()
 
 	ports := []uint16{echoPort, resetPort, closedPort}
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		c, err := connector.New(connector.Options{MaxUDPFlows: 2})
 		l.must(err)
 		c.SetTargets(tunnel.Targets{2: {Address: netip.MustParseAddr("10.0.0.1"), TCP: ports, UDP: ports}})
@@ -204,7 +205,7 @@ func (l *lab) expectReadError(c net.Conn, want error) {
 
 func TestBothLanesBehaveLikeSockets(t *testing.T) {
 	inLab(t, func(l *lab) {
-		for lane := range tunnel.Lanes {
+		for lane := range tunneladdr.Lanes {
 			for _, alias := range l.aliases {
 				c := l.dial("tcp", alias, echoPort)
 				l.echo(c, 4<<20)
@@ -322,7 +323,7 @@ func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
 				l.Errorf("a neighbor reached %s", address)
 			}
 		}
-		for lane := range tunnel.Lanes {
+		for lane := range tunneladdr.Lanes {
 			for protocol, size := range map[string]int{"tcp": 1 << 20, "udp": 1400} {
 				c, err := client.Dial(l.Context(), net.Dialer{Timeout: timeout}, protocol, "10.2.0.1:80")
 				l.must(err)

@@ -7,6 +7,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
@@ -67,13 +68,13 @@ func (l *lane) dead() bool {
 type tenant struct {
 	namespace string
 	block     netip.Prefix
-	lanes     [tunnel.Lanes]lane
+	lanes     [tunneladdr.Lanes]lane
 	// selected is the lane of new connections.
 	selected int
 	// ticks starts at a different value for each tenant, which spreads the pings.
 	ticks int
 	// reported is what the Server last announced as reachable.
-	reported [tunnel.Lanes]bool
+	reported [tunneladdr.Lanes]bool
 }
 
 func newTenant(spec tunnel.Tenant) *tenant {
@@ -89,7 +90,7 @@ func (t *tenant) expectReconnection() {
 }
 
 // setKeys returns the peers to remove and to add. A key that stays keeps its slot.
-func (t *tenant) setKeys(keys [tunnel.Lanes][]tunnel.Key) (removed, added []wgtypes.PeerConfig) {
+func (t *tenant) setKeys(keys [tunneladdr.Lanes][]tunnel.Key) (removed, added []wgtypes.PeerConfig) {
 	for i := range t.lanes {
 		l := &t.lanes[i]
 		for slot, key := range l.keys {
@@ -122,7 +123,7 @@ func (t *tenant) setKeys(keys [tunnel.Lanes][]tunnel.Key) (removed, added []wgty
 // adopt takes over a peer of an earlier process. It returns false if the peer does not belong here.
 func (t *tenant) adopt(peer wgtypes.Peer, address netip.Addr) bool {
 	const sessionLifetime = 3 * time.Minute
-	index, slot := tunnel.LaneOf(address), tunnel.IndexOf(address)
+	index, slot := tunneladdr.LaneOf(address), tunneladdr.IndexOf(address)
 	if slot >= ping.Slots {
 		return false
 	}
@@ -130,7 +131,7 @@ func (t *tenant) adopt(peer wgtypes.Peer, address netip.Addr) bool {
 	l.keys[slot] = peer.PublicKey
 	l.pingNow = true
 	for _, allowed := range peer.AllowedIPs {
-		if prefixOf(&allowed) == tunnel.LaneRanges(t.block, index)[0] && time.Since(peer.LastHandshakeTime) < sessionLifetime {
+		if prefixOf(&allowed) == tunneladdr.LaneRanges(t.block, index)[0] && time.Since(peer.LastHandshakeTime) < sessionLifetime {
 			l.slot, l.state, l.reconnecting = slot, ping.Serving, false
 			t.reported[index] = true
 		}
@@ -182,7 +183,7 @@ func (t *tenant) tick(send func(netip.Addr, ping.Request)) {
 }
 
 func (t *tenant) receive(from netip.Addr, reply ping.Reply) {
-	index, slot := tunnel.LaneOf(from), tunnel.IndexOf(from)
+	index, slot := tunneladdr.LaneOf(from), tunneladdr.IndexOf(from)
 	l, other := &t.lanes[index], &t.lanes[1-index]
 	if slot >= ping.Slots || l.keys[slot] == (tunnel.Key{}) {
 		return
@@ -222,7 +223,7 @@ func (t *tenant) steer() (routes []wgtypes.PeerConfig) {
 		}
 		if key := carrier.keys[carrier.slot]; carrier.reachable() && key != l.carrier {
 			l.carrier = key
-			routes = append(routes, tunnel.RouteTo(key, tunnel.LaneRanges(t.block, i)...))
+			routes = append(routes, tunnel.RouteTo(key, tunneladdr.LaneRanges(t.block, i)...))
 		}
 	}
 	return routes
@@ -236,11 +237,11 @@ func admit(config tunnel.ServerConfig) (admitted map[netip.Prefix]tunnel.Tenant,
 	for _, spec := range config.Tenants {
 		_, duplicate := admitted[spec.Block]
 		first := spec.Block.Addr()
-		if duplicate || !config.AliasRange.Contains(first) || spec.Block != tunnel.BlockOf(first) || spec.Block.Contains(config.Address) {
+		if duplicate || !config.AliasRange.Contains(first) || spec.Block != tunneladdr.BlockOf(first) || spec.Block.Contains(config.Address) {
 			refused = append(refused, spec.Namespace)
 			continue
 		}
-		var keys [tunnel.Lanes][]tunnel.Key
+		var keys [tunneladdr.Lanes][]tunnel.Key
 		for i := range keys {
 			for _, key := range spec.Keys[i] {
 				if !taken[key] && len(keys[i]) < ping.Slots {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
@@ -15,7 +16,7 @@ func simulate(t *tenant, ticks int, states ...ping.State) (pings int) {
 		var asked []netip.Addr
 		t.tick(func(to netip.Addr, _ ping.Request) { asked = append(asked, to) })
 		for _, to := range asked {
-			if state := states[tunnel.LaneOf(to)]; state != ping.Unknown && tunnel.IndexOf(to) == 0 {
+			if state := states[tunneladdr.LaneOf(to)]; state != ping.Unknown && tunneladdr.IndexOf(to) == 0 {
 				t.receive(to, ping.Reply{State: state})
 			}
 		}
@@ -27,7 +28,7 @@ func simulate(t *tenant, ticks int, states ...ping.State) (pings int) {
 
 func connectedTenant(phase int) *tenant {
 	t := newTenant(tunnel.Tenant{Block: netip.MustParsePrefix("240.1.0.0/16")})
-	t.setKeys([tunnel.Lanes][]tunnel.Key{{{1}, {2}}, {{3}, {4}}})
+	t.setKeys([tunneladdr.Lanes][]tunnel.Key{{{1}, {2}}, {{3}, {4}}})
 	simulate(t, 100+phase, ping.Serving, ping.Serving)
 	return t
 }
@@ -78,7 +79,7 @@ func TestRotationTouchesOnlyChangedKeys(t *testing.T) {
 	if routes := tenant.steer(); len(routes) != 1 || routes[0].PublicKey != (tunnel.Key{2}) {
 		t.Fatalf("routes = %v", routes)
 	}
-	removed, added := tenant.setKeys([tunnel.Lanes][]tunnel.Key{{{2}, {5}}, {{3}, {4}}})
+	removed, added := tenant.setKeys([tunneladdr.Lanes][]tunnel.Key{{{2}, {5}}, {{3}, {4}}})
 	if len(removed) != 1 || len(added) != 1 || len(tenant.steer()) != 0 || tenant.selected != 0 {
 		t.Errorf("removed %v, added %v, selected lane %d", removed, added, tenant.selected)
 	}

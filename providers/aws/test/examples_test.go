@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -91,12 +91,12 @@ spec: {clusterName: my-cluster, bootstrap: {dataSecretName: none}, infrastructur
 	reads := func() int { return len(c.sent("DescribeTargetHealth")) + len(c.sent("DescribeInstanceHealth")) }
 	before := reads()
 	poll.True(t, kubetest.Timeout, "the provider to observe the drain", func() bool { return reads() >= before+2 })
-	if hub.Get(t, machine); !lifecycle.HasHook(machine.GetAnnotations(), l.Name) {
+	if hub.Get(t, machine); !targetstate.HasHook(machine.GetAnnotations(), l.Name) {
 		t.Error("the Machine lost its hook while AWS was draining it")
 	}
 	c.set(func() { c.draining = nil })
 	kubetest.Wait(t, hub.API, machine, "to lose its hook", func(m *unstructured.Unstructured) error {
-		if lifecycle.HasHook(m.GetAnnotations(), l.Name) {
+		if targetstate.HasHook(m.GetAnnotations(), l.Name) {
 			return errors.New("it still has the hook")
 		}
 		return nil

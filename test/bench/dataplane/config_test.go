@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // The benchmark's results are valid only if each change affects exactly one target or frontend.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/bench/stats"
 )

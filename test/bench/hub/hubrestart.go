@@ -8,7 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/client-go/discovery"

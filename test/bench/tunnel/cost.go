@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/bench/stats"
 	"fairlead.dev/fairlead/test/framework/lan"
@@ -107,7 +107,7 @@ func (b *bench) tenants() {
 
 	count := b.size(250, 25)
 	for i := range count {
-		n.addTenant(tunnel.Lanes)
+		n.addTenant(tunneladdr.Lanes)
 		if peakMiB(n.connector.Process) > maxConnectorsMiB {
 			must(fmt.Errorf("the connectors of %d tenants need more than %d MiB", i+1, maxConnectorsMiB))
 		}
@@ -138,8 +138,8 @@ func (b *bench) tenants() {
 // provokeFailovers drops the ping replies of each connector of the first tenant in turn.
 func (n *network) provokeFailovers() float64 {
 	before := n.state().Failovers
-	for lane := range tunnel.Lanes {
-		aliases := tunnel.LaneRanges(n.config.Tenants[0].Block, lane)[0]
+	for lane := range tunneladdr.Lanes {
+		aliases := tunneladdr.LaneRanges(n.config.Tenants[0].Block, lane)[0]
 		fault := lan.Firewall("input", fmt.Sprintf("ip saddr %s meta l4proto udp drop", aliases))
 		value(lan.Shell(n.proxy.host, fault.Cause))
 		n.waitForState("the proxy to miss a connector", func(s State) bool { return s.UnreachableConnectors > 0 })

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -102,7 +103,7 @@ func (n *network) start(connectorEnv ...string) {
 	n.pod = n.startWorker(pod)
 	n.pod.call("StartPod", None{})
 	n.config = tunnel.ServerConfig{
-		AliasRange: netip.MustParsePrefix(tunnel.DefaultAliasRange),
+		AliasRange: netip.MustParsePrefix(tunneladdr.DefaultAliasRange),
 		Address:    netip.MustParseAddr("240.0.0.2"),
 		PrivateKey: value(wgtypes.GeneratePrivateKey()),
 	}
@@ -157,7 +158,7 @@ func (n *network) addTenant(connectors int) {
 		Name:     "proxy",
 		Address:  n.config.Address,
 		Keys:     publicKeys(n.config.PrivateKey),
-		Endpoint: fmt.Sprint(proxyAddress, ":", tunnel.Port),
+		Endpoint: fmt.Sprint(proxyAddress, ":", tunneladdr.Port),
 	}}
 	for lane, key := range keys {
 		n.connector.call("AddConnector", tunnel.ConnectorConfig{Block: tenant.Block, Lane: lane, PrivateKey: key, Proxies: proxies})

@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/health"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/server"
@@ -89,7 +90,7 @@ func (w *Worker) Configure(config tunnel.ServerConfig, _ *None) error {
 	for _, t := range config.Tenants {
 		own := map[lb.Probe]struct{}{}
 		for pod := range podsPerTenant {
-			own[lb.Probe{Check: check, Address: tunnel.Alias(t.Block, tunnel.FirstTargetIndex+pod)}] = struct{}{}
+			own[lb.Probe{Check: check, Address: tunneladdr.Alias(t.Block, tunneladdr.FirstTargetIndex+pod)}] = struct{}{}
 		}
 		probes[lb.TenantID(t.Namespace)] = own
 	}
@@ -138,7 +139,7 @@ func (w *Worker) AddConnector(config tunnel.ConnectorConfig, _ *None) error {
 
 	targets := tunnel.Targets{}
 	for pod := range podsPerTenant {
-		targets[tunnel.FirstTargetIndex+pod] = tunnel.Target{Address: podAddress(pod), TCP: []uint16{podPort}}
+		targets[tunneladdr.FirstTargetIndex+pod] = tunnel.Target{Address: podAddress(pod), TCP: []uint16{podPort}}
 	}
 	c.SetTargets(targets)
 	return c.Configure(config)

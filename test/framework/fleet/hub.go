@@ -10,8 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -95,7 +95,7 @@ func (f *Fleet) CheckDrainWaits(ctx context.Context, t *Tenant, node, proxy stri
 	if f.CheckTarget(ctx, t, node, "draining", "Waiting for proxies: "+proxy+" has not applied the change yet.") == nil {
 		return nil
 	}
-	return f.CheckTarget(ctx, t, node, "draining", "Waiting for proxies: "+diag.UnreachableProxies(proxy)+".")
+	return f.CheckTarget(ctx, t, node, "draining", "Waiting for proxies: "+diagnostic.UnreachableProxies(proxy)+".")
 }
 
 // CheckReleaseBlocked returns an error unless an AddressPool reports that it cannot release
@@ -106,7 +106,7 @@ func (f *Fleet) CheckReleaseBlocked(ctx context.Context, pool, proxy string) err
 		return err
 	}
 	c := meta.FindStatusCondition(o.Status.Conditions, clusterv1.ConditionDegraded)
-	want := ack.ReleaseBlockedMessage(proxy)
+	want := proxystate.ReleaseBlockedMessage(proxy)
 	if c == nil || c.Reason != clusterv1.ReasonReleaseBlocked || c.Message != want {
 		return fmt.Errorf("got Degraded condition %v, want reason ReleaseBlocked and message %q", c, want)
 	}

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -83,7 +83,7 @@ func (l *Lab) AddSite(ctx context.Context, name string, agentFlags ...string) (*
 	if err := s.startAgent(ctx, agentFlags); err != nil {
 		return nil, err
 	}
-	for lane := range tunnel.Lanes {
+	for lane := range tunneladdr.Lanes {
 		if err := s.startConnector(ctx, lane); err != nil {
 			return nil, err
 		}
@@ -370,7 +370,7 @@ func (s *Site) AliasRoute(ctx context.Context, from *netns.Namespace, port uint1
 		if v1alpha1.OriginOf(&g).Key().Name != "web" || len(g.Spec.Targets) == 0 {
 			continue
 		}
-		alias := tunnel.IPv4(netip.MustParseAddr(g.Spec.Targets[0].Addresses[0]))
+		alias := tunneladdr.IPv4(netip.MustParseAddr(g.Spec.Targets[0].Addresses[0]))
 		name := fmt.Sprintf("%s from %s", alias, from.Name())
 		return traffic.Route{Name: name, Address: netip.AddrPortFrom(alias, port), Dial: dialFrom(from)}, nil
 	}

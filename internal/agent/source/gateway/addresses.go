@@ -8,13 +8,13 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/lbaddress"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
 // setAddresses sets the addresses, pools and sharing that the Gateway requests.
-func (g *gateway) setAddresses(annotations map[string]string) *diag.Problem {
+func (g *gateway) setAddresses(annotations map[string]string) *diagnostic.Problem {
 	request := lbaddress.Request{Annotations: annotations}
 	g.invalidAnnotations = request.SetPoolsAndSharing(&g.loadBalancer)
 	if err := lbaddress.CheckPools(g.loadBalancer.AddressPools); err != nil {
@@ -64,7 +64,7 @@ func (g *gateway) overruledAddressAnnotations() (keys []string) {
 }
 
 // requestSpecAddresses requests the addresses in spec.addresses. An entry without a value stands for any address.
-func (g *gateway) requestSpecAddresses() *diag.Problem {
+func (g *gateway) requestSpecAddresses() *diagnostic.Problem {
 	for _, address := range g.spec.Addresses {
 		if ptr.Deref(address.Type, gwv1.IPAddressType) != gwv1.IPAddressType {
 			return problemf(gwv1.GatewayReasonUnsupportedAddress, "spec.addresses has the type %s; use IPAddress", *address.Type)

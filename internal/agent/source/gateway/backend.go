@@ -7,7 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
@@ -75,7 +75,7 @@ func (b *binding) addBackend(ref gwv1.BackendObjectReference, traffic visibility
 }
 
 // useBackend adds a backend with its BackendTLSPolicy to the binding, and returns its name.
-func (b *binding) useBackend(used backend, traffic visibility) (string, *diag.Problem) {
+func (b *binding) useBackend(used backend, traffic visibility) (string, *diagnostic.Problem) {
 	port := used.port
 	name := portName(port.service, port.port)
 	if used.ofPolicy {
@@ -108,7 +108,7 @@ func portName(s *v1.Service, port v1.ServicePort) string {
 }
 
 // findPort returns the Service port that ref names, and adds it to the model.
-func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag.Problem) {
+func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diagnostic.Problem) {
 	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindService) != kindService {
 		return nil, problemf(gwv1.RouteReasonInvalidKind, "backend %s is not a Service; refer to a Service", ref.Name)
 	}
@@ -120,7 +120,7 @@ func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag
 }
 
 // findServicePort is like findPort, for a reference that is known to be permitted.
-func (b *binding) findServicePort(to reference, number int32) (*servicePort, *diag.Problem) {
+func (b *binding) findServicePort(to reference, number int32) (*servicePort, *diagnostic.Problem) {
 	s, problem := b.findService(to)
 	if problem != nil {
 		return nil, problem
@@ -146,7 +146,7 @@ func (b *binding) findServicePort(to reference, number int32) (*servicePort, *di
 	return nil, problemf(reason, "Service %s has no %s port %d; add the port, or correct the reference", keyOf(s), protocol, number)
 }
 
-func (b *binding) findService(to reference) (*v1.Service, *diag.Problem) {
+func (b *binding) findService(to reference) (*v1.Service, *diagnostic.Problem) {
 	s := b.model.useService(b.route, to)
 	if s == nil {
 		return nil, problemf(gwv1.RouteReasonBackendNotFound, "Service %s does not exist; create it, or correct the reference", to.key)
@@ -160,7 +160,7 @@ func (b *binding) findService(to reference) (*v1.Service, *diag.Problem) {
 func isExternalName(s *v1.Service) bool { return s.Spec.Type == v1.ServiceTypeExternalName }
 
 // checkExternalName returns a problem if s names another Service. The resolver checks the addresses of others.
-func checkExternalName(s *v1.Service) *diag.Problem {
+func checkExternalName(s *v1.Service) *diagnostic.Problem {
 	host := strings.TrimSuffix(s.Spec.ExternalName, ".")
 	if strings.HasSuffix(host, ".svc") || strings.HasSuffix(host, ".svc.cluster.local") {
 		return problemf(gwv1.RouteReasonRefNotPermitted,

@@ -7,7 +7,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/util/sets"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -31,10 +31,10 @@ type binding struct {
 	protected sets.Set[string]
 
 	// unresolved is the first invalid reference. warning is why a valid one gets no traffic.
-	unresolved, warning *diag.Problem
+	unresolved, warning *diagnostic.Problem
 	// dropped describes the rules with unsupported values. rejected is set if there are no others.
 	dropped  []string
-	rejected *diag.Problem
+	rejected *diagnostic.Problem
 }
 
 func (b *binding) hubName() string {

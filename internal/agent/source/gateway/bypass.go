@@ -4,12 +4,12 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/routespec"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // nodePortBypass returns a warning if clients can avoid the restrictions of the route or its Gateway.
-func (b *binding) nodePortBypass() *diag.Problem {
+func (b *binding) nodePortBypass() *diagnostic.Problem {
 	services := sets.New[string]()
 	for name, used := range b.backends {
 		hasNodePort := used.port.routeBackend().NodePort || used.port.port.NodePort != 0

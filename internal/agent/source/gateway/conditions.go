@@ -1,8 +1,8 @@
 package gateway
 
 import (
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -21,18 +21,20 @@ const (
 )
 
 // waitingForHub is the problem of an object whose last change has not reached the proxies yet.
-func waitingForHub() *diag.Problem {
-	return &diag.Problem{Reason: reasonPending, Message: "waiting for the hub and its proxies"}
+func waitingForHub() *diagnostic.Problem {
+	return &diagnostic.Problem{Reason: reasonPending, Message: "waiting for the hub and its proxies"}
 }
 
-func isPending(problem *diag.Problem) bool { return problem != nil && problem.Reason == reasonPending }
+func isPending(problem *diagnostic.Problem) bool {
+	return problem != nil && problem.Reason == reasonPending
+}
 
 // withReason returns problem with a reason of the specification. Nil and Pending stay as they are.
-func withReason[Reason ~string](reason Reason, problem *diag.Problem) *diag.Problem {
+func withReason[Reason ~string](reason Reason, problem *diagnostic.Problem) *diagnostic.Problem {
 	if problem == nil || isPending(problem) {
 		return problem
 	}
-	return &diag.Problem{Reason: string(reason), Message: problem.Message}
+	return &diagnostic.Problem{Reason: string(reason), Message: problem.Message}
 }
 
 // conditionList builds a list of conditions. It keeps the transition times of the old list.
@@ -50,14 +52,14 @@ func (c *conditionList) add(conditionType string, status metav1.ConditionStatus,
 		Type:               conditionType,
 		Status:             status,
 		Reason:             reason,
-		Message:            diag.Sentence(message),
+		Message:            diagnostic.Sentence(message),
 		ObservedGeneration: c.generation,
 	})
 	c.list = append(c.list, next)
 }
 
 // addTrueUnless adds a condition that is true unless there is a problem.
-func (c *conditionList) addTrueUnless(conditionType string, problem *diag.Problem) {
+func (c *conditionList) addTrueUnless(conditionType string, problem *diagnostic.Problem) {
 	if problem != nil {
 		c.add(conditionType, metav1.ConditionFalse, problem.Reason, problem.Message)
 	} else {
@@ -68,9 +70,9 @@ func (c *conditionList) addTrueUnless(conditionType string, problem *diag.Proble
 // addProgrammed adds a condition that says whether the proxies serve the object. If they do, its message
 // is that of warning, which may be nil. The condition stays true while the hub applies a change to
 // another object.
-func (c *conditionList) addProgrammed(conditionType string, problem, warning *diag.Problem) {
+func (c *conditionList) addProgrammed(conditionType string, problem, warning *diagnostic.Problem) {
 	if problem == nil {
-		c.add(conditionType, metav1.ConditionTrue, conditionProgrammed, ptr.Deref(warning, diag.Problem{}).Message)
+		c.add(conditionType, metav1.ConditionTrue, conditionProgrammed, ptr.Deref(warning, diagnostic.Problem{}).Message)
 		return
 	}
 

@@ -1,7 +1,7 @@
 package gateway
 
 import (
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -45,7 +45,7 @@ func (p *parent) markConflicts(taken map[socket][]*listener) {
 	}
 }
 
-func (l *listener) conflictWith(others []*listener) *diag.Problem {
+func (l *listener) conflictWith(others []*listener) *diagnostic.Problem {
 	for _, other := range others {
 		if other == l || other.socket() != l.socket() {
 			continue
@@ -62,7 +62,7 @@ func (l *listener) conflictWith(others []*listener) *diag.Problem {
 }
 
 // checkServable returns why none of the listeners of p can be served.
-func (p *parent) checkServable() *diag.Problem {
+func (p *parent) checkServable() *diagnostic.Problem {
 	if p.gateway.rejected != nil {
 		return problemf(gwv1.ListenerSetReasonParentNotAccepted, "Gateway %s is not accepted; see its status", keyOf(p.gateway))
 	}

@@ -8,8 +8,8 @@ import (
 
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -94,7 +94,7 @@ type installation struct {
 }
 
 // unsupportedVersion returns a problem with the first of the messages, or nil.
-func unsupportedVersion(messages []string) *diag.Problem {
+func unsupportedVersion(messages []string) *diagnostic.Problem {
 	if len(messages) == 0 {
 		return nil
 	}

@@ -18,8 +18,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -246,9 +246,9 @@ func (s *fakeSettings) Tenant() *v1alpha1.Tenant {
 
 func (*fakeSettings) TargetType() v1alpha1.TargetType { return v1alpha1.TargetTypeNodePort }
 
-func (*fakeSettings) CheckClass(name string) *diag.Problem {
+func (*fakeSettings) CheckClass(name string) *diagnostic.Problem {
 	if name == "missing" {
-		return diag.Problemf(clusterv1.ReasonClassNotFound, "load balancer class %q not found", name)
+		return diagnostic.Problemf(clusterv1.ReasonClassNotFound, "load balancer class %q not found", name)
 	}
 	return nil
 }

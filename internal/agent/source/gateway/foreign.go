@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -225,7 +225,7 @@ func (b *binding) targetedScopes(t foreignpolicy.Target) []scope {
 }
 
 // lostProtections returns a problem for each restriction that one of the scopes does not replace.
-func lostProtections(uses ...foreignUse) (problems []*diag.Problem) {
+func lostProtections(uses ...foreignUse) (problems []*diagnostic.Problem) {
 	for _, use := range uses {
 		for _, setting := range use.policy.Settings {
 			lacks := func(s scope) bool { return !s.replaces(setting) }
@@ -247,7 +247,7 @@ func describeLoss(setting foreignpolicy.Setting) string {
 	case setting.Needs == foreignpolicy.Unknown:
 		return replaceUnknown
 	case len(setting.Ranges) > 0:
-		return fmt.Sprintf("restricts access; set %s to %s", setting.Needs, diag.List(setting.Ranges, maxListedSettings))
+		return fmt.Sprintf("restricts access; set %s to %s", setting.Needs, diagnostic.List(setting.Ranges, maxListedSettings))
 	}
 	return fmt.Sprintf("restricts access; set %s", setting.Needs)
 }

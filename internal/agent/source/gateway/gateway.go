@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/lbaddress"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
@@ -25,7 +25,7 @@ type parent struct {
 	gateway   *gateway
 	listeners []*listener
 	// rejected is set if none of the listeners is served.
-	rejected *diag.Problem
+	rejected *diagnostic.Problem
 }
 
 // hubName returns the name of the LoadBalancer or Route for a parent.
@@ -53,9 +53,9 @@ type gateway struct {
 	loadBalancer clusterv1.LoadBalancerSpec
 	// clientCertificate names the RouteCertificate for backends. unresolved says why there is none.
 	clientCertificate string
-	unresolved        *diag.Problem
+	unresolved        *diagnostic.Problem
 	// warning describes a setting that is ignored. unusableAddress concerns the requested addresses.
-	warning, unusableAddress *diag.Problem
+	warning, unusableAddress *diagnostic.Problem
 }
 
 // allParents returns the Gateway and its ListenerSets, in order of precedence.
@@ -91,7 +91,7 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 }
 
 // reserveLoadBalancer returns a problem if another Gateway has the name for a new LoadBalancer.
-func (m *model) reserveLoadBalancer(name string) *diag.Problem {
+func (m *model) reserveLoadBalancer(name string) *diagnostic.Problem {
 	if m.hub.loadBalancers[name] != nil || m.newLoadBalancers.Has(name) {
 		return problemf(clusterv1.ReasonNameConflict, "another Gateway has the load balancer name %s; rename this Gateway", name)
 	}
@@ -108,7 +108,7 @@ func (g *gateway) belongsToFairlead(class *gwv1.GatewayClass) bool {
 }
 
 // configure derives the settings of the LoadBalancer, and returns why the Gateway cannot be accepted.
-func (m *model) configure(g *gateway, class *gwv1.GatewayClass) *diag.Problem {
+func (m *model) configure(g *gateway, class *gwv1.GatewayClass) *diagnostic.Problem {
 	annotations := g.annotations(class.Annotations)
 	g.allAnnotations = annotations
 	addressProblem := g.setAddresses(annotations)
@@ -119,8 +119,8 @@ func (m *model) configure(g *gateway, class *gwv1.GatewayClass) *diag.Problem {
 
 // configureWithoutClass is like configure, for a Gateway whose GatewayClass was deleted. Its restrictions
 // and addresses may have come from the annotations of that class, so it keeps those of its LoadBalancer.
-func (m *model) configureWithoutClass(g *gateway) *diag.Problem {
-	var closedProblem *diag.Problem
+func (m *model) configureWithoutClass(g *gateway) *diagnostic.Problem {
+	var closedProblem *diagnostic.Problem
 	if len(g.current.Spec.Ports) == 0 {
 		closedProblem = problemf(gwv1.GatewayReasonInvalidParameters, "GatewayClass %s does not exist; create it", g.spec.GatewayClassName)
 	}
@@ -139,7 +139,7 @@ func (m *model) configureWithoutClass(g *gateway) *diag.Problem {
 	addressProblem := g.setAddresses(annotations)
 	rangeProblem := g.setSourceRanges(annotations)
 
-	var classProblem *diag.Problem
+	var classProblem *diagnostic.Problem
 	if request := lbclass.RequestOf(annotations); request.InternalBy() != "" {
 		classProblem = m.selectClass(g, request)
 	} else {
@@ -160,7 +160,7 @@ func (g *gateway) annotations(ofClass map[string]string) map[string]string {
 	return merged
 }
 
-func checkGatewayClass(class *gwv1.GatewayClass) *diag.Problem {
+func checkGatewayClass(class *gwv1.GatewayClass) *diagnostic.Problem {
 	if class.Spec.ParametersRef == nil {
 		return nil
 	}
@@ -168,7 +168,7 @@ func checkGatewayClass(class *gwv1.GatewayClass) *diag.Problem {
 		"GatewayClass %s has spec.parametersRef, but Fairlead has no parameters; replace them with annotations and RoutePolicies", class.Name)
 }
 
-func (g *gateway) checkParameters() *diag.Problem {
+func (g *gateway) checkParameters() *diagnostic.Problem {
 	if g.spec.Infrastructure == nil || g.spec.Infrastructure.ParametersRef == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (g *gateway) checkParameters() *diag.Problem {
 		"spec.infrastructure.parametersRef is set, but Fairlead has no parameters; replace them with annotations and RoutePolicies")
 }
 
-func (g *gateway) setSourceRanges(annotations map[string]string) *diag.Problem {
+func (g *gateway) setSourceRanges(annotations map[string]string) *diagnostic.Problem {
 	const key = v1.AnnotationLoadBalancerSourceRangesKey
 	for text := range strings.FieldsSeq(strings.ReplaceAll(annotations[key], ",", " ")) {
 		prefix, err := netip.ParsePrefix(text)
@@ -198,7 +198,7 @@ func (m *model) chooseClass(g *gateway, request lbclass.Request) lbclass.Choice 
 }
 
 // selectClass selects the LoadBalancerClass, and returns why the Gateway cannot be served in any.
-func (m *model) selectClass(g *gateway, request lbclass.Request) *diag.Problem {
+func (m *model) selectClass(g *gateway, request lbclass.Request) *diagnostic.Problem {
 	request.Pinned = request.Pinned || len(g.loadBalancer.Addresses)+len(g.loadBalancer.AddressPools) > 0
 	g.classRequest = &request
 	g.class = m.chooseClass(g, request)

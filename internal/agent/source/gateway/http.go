@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -36,7 +36,7 @@ func (b *binding) httpRules() (rules []v1alpha1.RouteRule) {
 	// Denials affect other routes too, so they must not be cut from the message.
 	b.dropped = append(denials, others...)
 	if !served && len(b.route.rules) > 0 {
-		b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, "%s", diag.Clauses(b.dropped, maxListedRules))
+		b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, "%s", diagnostic.Clauses(b.dropped, maxListedRules))
 	}
 	return rules
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -197,7 +197,7 @@ func (b *binding) applyPolicyAuth(rule *v1alpha1.RouteRule, policies []*routePol
 }
 
 // addAuthenticator adds the backend for the externalAuth of a valid policy, and returns its name.
-func (b *binding) addAuthenticator(p *routePolicy) (string, *diag.Problem) {
+func (b *binding) addAuthenticator(p *routePolicy) (string, *diagnostic.Problem) {
 	port, problem := b.findServicePort(p.authenticator(), p.Spec.ExternalAuth.BackendRef.Port)
 	if problem != nil {
 		return "", problem

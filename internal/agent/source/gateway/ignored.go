@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/lbaddress"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -26,7 +26,7 @@ const maxListedSettings = 4
 const kongPlugins = "konghq.com/plugins"
 
 // ignoredSettings holds problems with the reasons ProtectionIgnored and SettingIgnored.
-type ignoredSettings []*diag.Problem
+type ignoredSettings []*diagnostic.Problem
 
 func (s *ignoredSettings) addf(format string, args ...any) {
 	*s = append(*s, problemf(feedback.ReasonSettingIgnored, format, args...))
@@ -44,7 +44,7 @@ func (s *ignoredSettings) addAnnotations(keys []string) {
 		}
 	}
 	if len(harmless) > 0 {
-		s.addf("these annotations have no effect here: %s", diag.List(harmless, maxListedSettings))
+		s.addf("these annotations have no effect here: %s", diagnostic.List(harmless, maxListedSettings))
 	}
 }
 
@@ -98,7 +98,7 @@ func (m *model) ignoredOfParent(p *parent) ignoredSettings {
 		}
 		if len(keys) > 0 {
 			slices.Sort(keys)
-			ignored.addf("these tls.options of listener %s have no effect: %s", l.Name, diag.List(keys, maxListedSettings))
+			ignored.addf("these tls.options of listener %s have no effect: %s", l.Name, diagnostic.List(keys, maxListedSettings))
 		}
 	}
 	return ignored
@@ -191,7 +191,7 @@ func (p *pass) reportIgnored(kind string, o client.Object, conditions *condition
 	for _, problem := range ignored {
 		messages = append(messages, problem.Message)
 	}
-	warning := &diag.Problem{Reason: ignored[0].Reason, Message: diag.Clauses(messages, maxListedSettings)}
+	warning := &diagnostic.Problem{Reason: ignored[0].Reason, Message: diagnostic.Clauses(messages, maxListedSettings)}
 	conditions.add(feedback.ConditionSettingsIgnored, metav1.ConditionTrue, warning.Reason, warning.Message)
 	p.emitNewWarning(kind, o, conditions.old, warning)
 }

@@ -5,8 +5,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -27,14 +27,14 @@ type listener struct {
 	// policies holds the RoutePolicies of the listener and its Gateway, in that order. closed is set instead
 	// if a restriction cannot be enforced. The routes then stay attached, and refuse their traffic.
 	policies []*routePolicy
-	closed   *diag.Problem
+	closed   *diagnostic.Problem
 
 	// rejected, conflict and unresolved are for the conditions Accepted, Conflicted and ResolvedRefs.
-	rejected, conflict, unresolved *diag.Problem
+	rejected, conflict, unresolved *diagnostic.Problem
 	// invalid is set if the listener cannot serve traffic. A rejected listener is always invalid.
-	invalid *diag.Problem
+	invalid *diagnostic.Problem
 	// notProgrammed is why the listener did not serve traffic when its status was computed.
-	notProgrammed *diag.Problem
+	notProgrammed *diagnostic.Problem
 }
 
 func (l *listener) attach(r *route) {
@@ -105,7 +105,7 @@ func (m *model) addListener(p *parent, spec gwv1.Listener) {
 	}
 }
 
-func (l *listener) reject(problem *diag.Problem) {
+func (l *listener) reject(problem *diagnostic.Problem) {
 	l.rejected = problem
 	l.invalid = problem
 }
@@ -117,7 +117,7 @@ func (l *listener) restrictKinds() {
 	}
 
 	var kinds []gwv1.Kind
-	var unsupported *diag.Problem
+	var unsupported *diagnostic.Problem
 	for _, allowed := range l.AllowedRoutes.Kinds {
 		if ptr.Deref(allowed.Group, gwv1.GroupName) != gwv1.GroupName || !slices.Contains(l.kinds, allowed.Kind) {
 			unsupported = problemf(gwv1.ListenerReasonInvalidRouteKinds,

@@ -8,8 +8,8 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -133,11 +133,11 @@ func affectedAmong[T any](m *model, all map[reference]T) map[reference]T {
 	return found
 }
 
-func problemf[Reason ~string](reason Reason, format string, args ...any) *diag.Problem {
-	return diag.Problemf(string(reason), format, args...)
+func problemf[Reason ~string](reason Reason, format string, args ...any) *diagnostic.Problem {
+	return diagnostic.Problemf(string(reason), format, args...)
 }
 
 // firstProblem returns the first problem that is not nil. A condition has room for only one.
-func firstProblem(problems ...*diag.Problem) *diag.Problem { return cmp.Or(problems...) }
+func firstProblem(problems ...*diagnostic.Problem) *diagnostic.Problem { return cmp.Or(problems...) }
 
 func keyOf(o client.Object) syncer.Key { return client.ObjectKeyFromObject(o) }

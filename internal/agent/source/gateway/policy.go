@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -14,7 +14,7 @@ import (
 type policy struct {
 	*gwv1.BackendTLSPolicy
 	settings             v1alpha1.BackendTLS
-	rejected, unresolved *diag.Problem
+	rejected, unresolved *diagnostic.Problem
 	policyReports
 }
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -20,7 +20,7 @@ type policyReports struct {
 // gatewayReports holds the reports of a Gateway and its routes. The nil route stands for the Gateway.
 type gatewayReports struct {
 	users    sets.Set[*route]
-	problems map[*route]*diag.Problem
+	problems map[*route]*diagnostic.Problem
 }
 
 func (m *model) newPolicyReports(kind string, o client.Object) policyReports {
@@ -28,10 +28,10 @@ func (m *model) newPolicyReports(kind string, o client.Object) policyReports {
 }
 
 // report records that r uses the policy on g, and keeps its first problem. r and problem may be nil.
-func (p *policyReports) report(g *gateway, r *route, problem *diag.Problem) {
+func (p *policyReports) report(g *gateway, r *route, problem *diagnostic.Problem) {
 	reports := p.byGateway[g]
 	if reports == nil {
-		reports = &gatewayReports{users: sets.New[*route](), problems: map[*route]*diag.Problem{}}
+		reports = &gatewayReports{users: sets.New[*route](), problems: map[*route]*diagnostic.Problem{}}
 		p.byGateway[g] = reports
 	}
 	if problem != nil && reports.problems[r] == nil {
@@ -55,7 +55,7 @@ func (p *policyReports) isUsedBy(g *gateway) bool {
 }
 
 // problemOn returns the problem of a Gateway that uses the policy, or else that of its oldest route with one.
-func (p *policyReports) problemOn(g *gateway) *diag.Problem {
+func (p *policyReports) problemOn(g *gateway) *diagnostic.Problem {
 	problems := p.byGateway[g].problems
 	if len(problems) == 0 {
 		return nil

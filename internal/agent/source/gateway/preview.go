@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -36,7 +36,7 @@ func (v *Verdict) changef(format string, args ...any) {
 }
 
 // add adds the problems that are not nil.
-func (v *Verdict) add(problems ...*diag.Problem) {
+func (v *Verdict) add(problems ...*diagnostic.Problem) {
 	for _, problem := range problems {
 		switch {
 		case problem == nil:
@@ -228,7 +228,7 @@ func (p *preview) checkImplicitPolicies(g *gateway) {
 	}
 	if len(uncertain) > 0 {
 		v.changef("%s may apply to the Gateway's current Pods, for example from the root namespace of a mesh; "+
-			"if so, first replace any protection with a RoutePolicy", diag.List(uncertain, maxListedSettings))
+			"if so, first replace any protection with a RoutePolicy", diagnostic.List(uncertain, maxListedSettings))
 	}
 }
 

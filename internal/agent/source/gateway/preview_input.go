@@ -6,8 +6,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
@@ -112,9 +112,9 @@ func withoutExtensions(route client.Object) client.Object {
 // previewDefaults describes a hub that has every class. It has only the methods that a model calls.
 type previewDefaults struct{ syncer.Defaults }
 
-func (previewDefaults) Class() string                   { return "default" }
-func (previewDefaults) CheckClass(string) *diag.Problem { return nil }
-func (previewDefaults) TargetType() v1alpha1.TargetType { return v1alpha1.TargetTypeNodePort }
+func (previewDefaults) Class() string                         { return "default" }
+func (previewDefaults) CheckClass(string) *diagnostic.Problem { return nil }
+func (previewDefaults) TargetType() v1alpha1.TargetType       { return v1alpha1.TargetTypeNodePort }
 
 func (previewDefaults) Tenant() *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{InternalClass: "internal"}}

@@ -5,7 +5,7 @@ import (
 
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -60,7 +60,7 @@ func (m *model) selectsNamespace(selector *metav1.LabelSelector, name string) bo
 }
 
 // checkGrant returns a problem unless an object of the given kind may refer to another.
-func (m *model) checkGrant(kind string, from client.Object, to reference) *diag.Problem {
+func (m *model) checkGrant(kind string, from client.Object, to reference) *diagnostic.Problem {
 	if to.key.Namespace == from.GetNamespace() {
 		return nil
 	}

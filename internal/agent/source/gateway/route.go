@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/regex"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -63,7 +63,7 @@ type attachment struct {
 	binding *binding
 	// listeners holds the listeners that accept the route. rejected says why there are none.
 	listeners []*listener
-	rejected  *diag.Problem
+	rejected  *diagnostic.Problem
 }
 
 // newRoute returns nil if o is not a route.
@@ -133,7 +133,7 @@ func (r *route) bindingTo(g *gateway) *binding {
 }
 
 // selectListeners returns the listeners of p to which r attaches, or why there are none.
-func (m *model) selectListeners(r *route, p *parent, ref gwv1.ParentReference) ([]*listener, *diag.Problem) {
+func (m *model) selectListeners(r *route, p *parent, ref gwv1.ParentReference) ([]*listener, *diagnostic.Problem) {
 	named := listenersWhere(p.listeners, func(l *listener) bool {
 		return ptr.Deref(ref.SectionName, l.Name) == l.Name && ptr.Deref(ref.Port, l.Port) == l.Port
 	})

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -176,7 +176,7 @@ func (m *model) attachPolicies(g *gateway, r *route, sections []string) attached
 }
 
 // add attaches p to the section that ref names, and returns why its settings do not apply there.
-func (a *attachedPolicies) add(p *routePolicy, ref policyv1.TargetReference, sections []string) *diag.Problem {
+func (a *attachedPolicies) add(p *routePolicy, ref policyv1.TargetReference, sections []string) *diagnostic.Problem {
 	consequence := ""
 	if p.restricts() {
 		consequence = "the target refuses all traffic because "

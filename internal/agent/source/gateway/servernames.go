@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // serverNamesOf returns the names that a TLSRoute has on l, with "" for all unlisted names.
@@ -50,7 +50,7 @@ func (m *model) affectRoutes(routes []*route) {
 }
 
 // serverNameConflict returns a problem if another route gets the connections for a name of an accepted route.
-func (a attachment) serverNameConflict() *diag.Problem {
+func (a attachment) serverNameConflict() *diagnostic.Problem {
 	r := a.binding.route
 	for _, l := range a.listeners {
 		for _, name := range l.serverNamesOf(r) {

@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -65,11 +65,11 @@ func (p *pass) updateStatus(ctx context.Context, o client.Object) {
 
 // emitNewWarning emits an event unless warning is nil or in the old conditions. A warning appears only
 // as the message of a true condition, which is easy to miss.
-func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diag.Problem) {
+func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diagnostic.Problem) {
 	if warning == nil {
 		return
 	}
-	note := diag.Sentence(warning.Message)
+	note := diagnostic.Sentence(warning.Message)
 	if conditions.HasMessage(old, note) {
 		return
 	}

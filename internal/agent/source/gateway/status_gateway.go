@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -62,14 +62,14 @@ func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 }
 
 // addressChange returns a warning if one of a Gateway's addresses was replaced, or else nil.
-func addressChange(before, after []gwv1.GatewayStatusAddress) *diag.Problem {
+func addressChange(before, after []gwv1.GatewayStatusAddress) *diagnostic.Problem {
 	var current []string
 	for _, a := range after {
 		current = append(current, a.Value)
 	}
 	for _, a := range before {
 		if len(current) > 0 && !slices.Contains(current, a.Value) {
-			return diag.Problemf(feedback.ReasonAddressChanged,
+			return diagnostic.Problemf(feedback.ReasonAddressChanged,
 				"the Gateway's address changed from %s to %s; update DNS records and clients", a.Value, strings.Join(current, ", "))
 		}
 	}
@@ -114,7 +114,7 @@ func (g *gateway) failureReason(assigned []gwv1.GatewayStatusAddress) gwv1.Gatew
 }
 
 // referenceProblem returns the first invalid reference of the Gateway or its own listeners.
-func (g *gateway) referenceProblem() *diag.Problem {
+func (g *gateway) referenceProblem() *diagnostic.Problem {
 	if g.unresolved != nil {
 		return g.unresolved
 	}
@@ -156,7 +156,7 @@ func (c *conditionList) addParentAccepted(p *parent) {
 		c.addTrueUnless(conditionAccepted, p.rejected)
 		return
 	}
-	message := "these listeners are not valid: " + diag.List(invalid, maxListedListeners)
+	message := "these listeners are not valid: " + diagnostic.List(invalid, maxListedListeners)
 	c.add(conditionAccepted, metav1.ConditionTrue, string(gwv1.GatewayReasonListenersNotValid), message)
 }
 

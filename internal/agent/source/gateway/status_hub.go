@@ -7,15 +7,15 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
-func (p *pass) hubRouteProblem(id hubID) (problem, warning *diag.Problem) {
+func (p *pass) hubRouteProblem(id hubID) (problem, warning *diagnostic.Problem) {
 	current := findOwn(p.model.hub.routes, id)
 	if problem := p.writeProblem(p.desired.routes[id], current); problem != nil {
 		return problem, nil
@@ -27,16 +27,16 @@ func (p *pass) hubRouteProblem(id hubID) (problem, warning *diag.Problem) {
 }
 
 // dnsProblem returns why the hub does not publish a hostname of a Route, or nil.
-func dnsProblem(route *v1alpha1.Route) *diag.Problem {
+func dnsProblem(route *v1alpha1.Route) *diagnostic.Problem {
 	condition := meta.FindStatusCondition(route.Status.Conditions, v1alpha1.ConditionDNSFailed)
 	if condition == nil {
 		return nil
 	}
-	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
+	return &diagnostic.Problem{Reason: condition.Reason, Message: condition.Message}
 }
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
-func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) {
+func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diagnostic.Problem) {
 	if problem := p.writeProblem(p.desired.loadBalancers[g.hubID()], g.current); problem != nil {
 		return problem, nil
 	}
@@ -50,7 +50,7 @@ func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diag.Problem) 
 
 // concernsAddress reports whether a LoadBalancer's warning, which may be nil, is about the address of the
 // Gateway instead of its routes.
-func concernsAddress(warning *diag.Problem) bool {
+func concernsAddress(warning *diagnostic.Problem) bool {
 	reasons := []string{
 		clusterv1.ReasonAddressInUse, clusterv1.ReasonAddressLost, clusterv1.ReasonAddressNotInPool,
 		clusterv1.ReasonAddressNotRequestable, clusterv1.ReasonAddressNotShared, clusterv1.ReasonAddressReplaced,
@@ -62,7 +62,7 @@ func concernsAddress(warning *diag.Problem) bool {
 }
 
 // writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.
-func (p *pass) writeProblem(desired, current client.Object) *diag.Problem {
+func (p *pass) writeProblem(desired, current client.Object) *diagnostic.Problem {
 	if syncer.Matches(current, desired) {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (p *pass) writeProblem(desired, current client.Object) *diag.Problem {
 
 // conditionProblem returns why a condition of a hub object is not true. It hides the reasons that every
 // change goes through until they have lasted for syncer.ReportDelay.
-func (p *pass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diag.Problem {
+func (p *pass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
 	condition := conditions.Current(list, conditionType, o.GetGeneration())
 	if condition == nil {
 		p.outcome.requeue(syncer.ReportDelay)
@@ -90,14 +90,14 @@ func (p *pass) conditionProblem(o client.Object, list []metav1.Condition, condit
 		p.outcome.requeue(syncer.ReportDelay - max(age, 0))
 		return waitingForHub()
 	}
-	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
+	return &diagnostic.Problem{Reason: condition.Reason, Message: condition.Message}
 }
 
 // degradation returns the problem in the Degraded condition of a hub object, or nil.
-func degradation(o client.Object, list []metav1.Condition) *diag.Problem {
+func degradation(o client.Object, list []metav1.Condition) *diagnostic.Problem {
 	condition := conditions.Current(list, clusterv1.ConditionDegraded, o.GetGeneration())
 	if condition == nil || condition.Status != metav1.ConditionTrue {
 		return nil
 	}
-	return &diag.Problem{Reason: condition.Reason, Message: condition.Message}
+	return &diagnostic.Problem{Reason: condition.Reason, Message: condition.Message}
 }

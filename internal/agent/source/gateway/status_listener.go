@@ -3,7 +3,7 @@ package gateway
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -11,8 +11,8 @@ import (
 
 // listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
 // the parent's own Programmed condition.
-func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diag.Problem) {
-	var problems []*diag.Problem
+func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
+	var problems []*diagnostic.Problem
 	for _, l := range of.listeners {
 		var oldConditions []metav1.Condition
 		if i := slices.IndexFunc(old, func(s gwv1.ListenerStatus) bool { return s.Name == l.Name }); i >= 0 {
@@ -36,7 +36,7 @@ func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses
 
 // setListenerProblem records why l does not serve traffic, and requests a pass for the routes whose status
 // may change as a result.
-func (p *pass) setListenerProblem(l *listener, problem *diag.Problem) {
+func (p *pass) setListenerProblem(l *listener, problem *diagnostic.Problem) {
 	previous := l.notProgrammed
 	l.notProgrammed = problem
 	if ptr.Equal(previous, problem) {
@@ -55,12 +55,12 @@ func (p *pass) setListenerProblem(l *listener, problem *diag.Problem) {
 	}
 }
 
-func isNilOrWaiting(problem *diag.Problem) bool {
+func isNilOrWaiting(problem *diagnostic.Problem) bool {
 	return problem == nil || *problem == *waitingForHub()
 }
 
 // status returns the status of l. notProgrammed is why it does not serve traffic, or nil.
-func (l *listener) status(old []metav1.Condition, notProgrammed *diag.Problem) gwv1.ListenerStatus {
+func (l *listener) status(old []metav1.Condition, notProgrammed *diagnostic.Problem) gwv1.ListenerStatus {
 	conditions := newConditionList(l.parent, old)
 	conditions.addTrueUnless(conditionAccepted, l.rejected)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
@@ -85,7 +85,7 @@ func (l *listener) status(old []metav1.Condition, notProgrammed *diag.Problem) g
 }
 
 // listenerProblem returns why a listener does not serve traffic.
-func (p *pass) listenerProblem(l *listener) *diag.Problem {
+func (p *pass) listenerProblem(l *listener) *diagnostic.Problem {
 	if l.conflict != nil {
 		return l.conflict
 	}
@@ -103,7 +103,7 @@ func (p *pass) listenerProblem(l *listener) *diag.Problem {
 }
 
 // listenerHubProblem returns the first problem among the hub objects that a valid listener needs.
-func (p *pass) listenerHubProblem(l *listener) *diag.Problem {
+func (p *pass) listenerHubProblem(l *listener) *diagnostic.Problem {
 	if problem, _ := p.loadBalancerProblem(l.parent.gateway); problem != nil {
 		return problem
 	}

@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -82,7 +82,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 		p.emitNewWarning(b.route.kind, b.route, old, warning)
 	}
 	if len(b.dropped) > 0 {
-		message := "Dropped Rule " + diag.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
+		message := "Dropped Rule " + diagnostic.Clauses(b.dropped, maxListedRules) // The specification prescribes the prefix.
 		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)
 	}
 	p.reportIgnored(b.route.kind, b.route, conditions, b.ignored())
@@ -91,7 +91,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 
 // attachmentProblem returns why an accepted route gets no traffic through a parent, and what is degraded
 // in the hub if it does. One working listener is enough.
-func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) {
+func (p *pass) attachmentProblem(a attachment) (problem, warning *diagnostic.Problem) {
 	b := a.binding
 	for _, l := range a.listeners {
 		problem = firstProblem(l.notProgrammed, l.checkSuperseded(b.route))
@@ -111,7 +111,7 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diag.Problem) 
 }
 
 // nodePortProblem returns a problem while the agent waits for the node port of a backend.
-func (p *pass) nodePortProblem(b *binding) *diag.Problem {
+func (p *pass) nodePortProblem(b *binding) *diagnostic.Problem {
 	waits := p.opensNodePort(b)
 	for _, used := range b.backends {
 		if wait := p.NodePortWait(used.port.NodePort); wait > 0 {
@@ -122,7 +122,7 @@ func (p *pass) nodePortProblem(b *binding) *diag.Problem {
 	if !waits {
 		return nil
 	}
-	return &diag.Problem{Reason: reasonPending, Message: "waiting for the Pods and node ports of the backends"}
+	return &diagnostic.Problem{Reason: reasonPending, Message: "waiting for the Pods and node ports of the backends"}
 }
 
 // opensNodePort reports whether the Route of b lacks the targets of a backend until a probe ends.
@@ -131,7 +131,7 @@ func (p *pass) opensNodePort(b *binding) bool {
 }
 
 // isOutage reports whether the hub's warning, which may be nil, shows that the route does not work.
-func (b *binding) isOutage(warning *diag.Problem) bool {
+func (b *binding) isOutage(warning *diagnostic.Problem) bool {
 	if warning == nil {
 		return false
 	}
@@ -153,7 +153,7 @@ func (b *binding) isOutage(warning *diag.Problem) bool {
 }
 
 // destinationProblem returns a problem if the route refuses all of its traffic.
-func (b *binding) destinationProblem() *diag.Problem {
+func (b *binding) destinationProblem() *diagnostic.Problem {
 	refusesConnections := len(b.shares) > 0 && !translate.AnyBackend(b.shares)
 	if !refusesConnections && !translate.ServesNothing(b.hosts) {
 		return nil
@@ -163,7 +163,7 @@ func (b *binding) destinationProblem() *diag.Problem {
 }
 
 // blocker returns why a backend without targets has none, unless it merely lacks ready Pods.
-func (p *servicePort) blocker() *diag.Problem {
+func (p *servicePort) blocker() *diagnostic.Problem {
 	for _, problem := range p.Problems {
 		lacksNodePort := problem.Reason == routing.ReasonCompanionFailed && p.Backend.Port == 0
 		refused := problem.Reason == feedback.ReasonEndpointNotAllowed || isExternalName(p.service)
@@ -175,7 +175,7 @@ func (p *servicePort) blocker() *diag.Problem {
 }
 
 // podProblem checks the route's own backends apart from its policies' authenticators, because requests need both.
-func (b *binding) podProblem() *diag.Problem {
+func (b *binding) podProblem() *diagnostic.Problem {
 	own, authenticators := map[string]backend{}, map[string]backend{}
 	for name, used := range b.backends {
 		if used.ofPolicy {
@@ -188,7 +188,7 @@ func (b *binding) podProblem() *diag.Problem {
 }
 
 // checkPods returns a problem if there are backends, and none of them leads to a ready Pod.
-func checkPods(backends map[string]backend) *diag.Problem {
+func checkPods(backends map[string]backend) *diagnostic.Problem {
 	var services []string
 	for _, used := range backends {
 		if used.port.Pods != syncer.PodsMissing && used.port.blocker() == nil {
@@ -209,7 +209,7 @@ func checkPods(backends map[string]backend) *diag.Problem {
 }
 
 // checkSuperseded returns a problem if another route gets all traffic of a TCP or UDP listener.
-func (l *listener) checkSuperseded(r *route) *diag.Problem {
+func (l *listener) checkSuperseded(r *route) *diagnostic.Problem {
 	if !l.isLayer4() || l.routes[0] == r {
 		return nil
 	}
@@ -218,7 +218,7 @@ func (l *listener) checkSuperseded(r *route) *diag.Problem {
 }
 
 // targetProblem returns a problem with the targets of one of the backends, or nil.
-func (b *binding) targetProblem() *diag.Problem {
+func (b *binding) targetProblem() *diagnostic.Problem {
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
 		if problems := b.backends[name].port.Problems; len(problems) > 0 {
 			return &problems[0]

@@ -5,8 +5,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	kubeconditions "fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -74,7 +74,7 @@ func (m *model) routePolicyAncestors(p *routePolicy) []policyv1.PolicyAncestorSt
 	return all[:min(len(all), maxAncestors)]
 }
 
-func (p *routePolicy) ancestorStatus(ancestor reference, problem *diag.Problem) policyv1.PolicyAncestorStatus {
+func (p *routePolicy) ancestorStatus(ancestor reference, problem *diagnostic.Problem) policyv1.PolicyAncestorStatus {
 	ref := policyv1.AncestorReference{Group: gwv1.GroupName, Kind: ancestor.kind, Namespace: ancestor.key.Namespace, Name: ancestor.key.Name}
 	var old []metav1.Condition
 	for _, entry := range p.Status.Ancestors {

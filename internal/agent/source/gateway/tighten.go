@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	hubpolicy "fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
 // tightensLoadBalancer reports whether next refuses connections that current forwards. current may be nil.
@@ -16,7 +16,7 @@ func tightensLoadBalancer(current, next *clusterv1.LoadBalancer) bool {
 	if current == nil {
 		return false
 	}
-	if hubpolicy.NarrowsSources(current.Spec.SourceRanges, next.Spec.SourceRanges) {
+	if tenancy.NarrowsSources(current.Spec.SourceRanges, next.Spec.SourceRanges) {
 		return true
 	}
 	for _, old := range current.Spec.Ports {

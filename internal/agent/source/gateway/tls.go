@@ -6,9 +6,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -107,7 +107,7 @@ func (g *gateway) clientValidation(port int32) *gwv1.FrontendTLSValidation {
 
 // addCertificate adds a copy of a Secret to the model and returns its name. reason is for an unusable
 // Secret.
-func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, reason string) (string, *diag.Problem) {
+func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, reason string) (string, *diagnostic.Problem) {
 	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindSecret) != kindSecret {
 		return "", problemf(reason, "the certificate %s is not a Secret; refer to a Secret of type kubernetes.io/tls", ref.Name)
 	}
@@ -129,7 +129,7 @@ func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, rea
 
 // caBundle returns the certificates of the valid references, and the problem of the first invalid one.
 // kindReason is for a reference that is not a ConfigMap. The result is never empty without a problem.
-func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindReason string) (bundle string, first *diag.Problem) {
+func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindReason string) (bundle string, first *diagnostic.Problem) {
 	if len(refs) == 0 {
 		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "caCertificateRefs is empty; add a ConfigMap")
 	}
@@ -149,7 +149,7 @@ func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindRe
 }
 
 // caCertificates returns the certificates in one ConfigMap.
-func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kindReason string) (string, *diag.Problem) {
+func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kindReason string) (string, *diagnostic.Problem) {
 	if ref.Group != "" || ref.Kind != kindConfigMap {
 		return "", problemf(kindReason, "the CA certificate %s is not a ConfigMap; refer to a ConfigMap with the key %s", ref.Name, caKey)
 	}

@@ -8,7 +8,7 @@ import (
 	"unicode"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 

@@ -14,8 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -156,7 +156,7 @@ func (b *builder) checkRedirects(ctx context.Context, hosts []v1alpha1.VirtualHo
 	}
 	if len(names) > 0 {
 		b.problems.Add(v1alpha1.ReasonNoCertificate, "Requests for %s are redirected to HTTPS, but there is no certificate; "+
-			"add spec.tls, or set defaultCertificate in the parameters of the IngressClass", diag.List(names, 3))
+			"add spec.tls, or set defaultCertificate in the parameters of the IngressClass", diagnostic.List(names, 3))
 	}
 	return nil
 }
@@ -177,8 +177,8 @@ func (b *builder) inheritsCertificate(ctx context.Context, host string, a arbite
 // hubReportsCertificate returns a test for the hosts that may use the hub's default certificate, which the agent
 // cannot see. On a shared address, the hub also reports that the other hosts are not served.
 func hubReportsCertificate(in ingressnginx.Input, tenant *v1alpha1.Tenant, domain string) func(host string) bool {
-	delegated := policy.Delegations{}
-	for _, name := range policy.RequestedHostnames(tenant) {
+	delegated := tenancy.Delegations{}
+	for _, name := range tenancy.RequestedHostnames(tenant) {
 		delegated[name] = tenant.Name
 	}
 	return func(host string) bool {
@@ -207,7 +207,7 @@ func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v
 	b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS for %s does not use the default certificate because the name is not delegated "+
 		"to this cluster; set spec.tls[].secretName to a valid TLS Secret, "+
 		"or ask the hub administrator to add the name to the Tenant's spec.hostnames",
-		diag.List(hosts, 3))
+		diagnostic.List(hosts, 3))
 }
 
 // readCertifiedNames returns the names in the server certificates of spec.tls, by Secret.

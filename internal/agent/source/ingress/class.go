@@ -8,9 +8,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // placement says where an Ingress is served.
@@ -24,7 +24,7 @@ type placement struct {
 	domain       string
 	problems     feedback.Problems
 	// unmet says why the LoadBalancerClass that the IngressClass demands cannot be used, or is nil.
-	unmet *diag.Problem
+	unmet *diagnostic.Problem
 }
 
 // address identifies the address of the Ingresses with this placement. It is "" if they have none.
@@ -39,7 +39,7 @@ func placementOf(spec *v1alpha1.RouteSpec) placement {
 
 // checkClass returns why Ingresses cannot use a class, or nil. Unlike Services, they can use a class
 // that serves only Routes.
-func checkClass(d syncer.Defaults, name string) *diag.Problem {
+func checkClass(d syncer.Defaults, name string) *diagnostic.Problem {
 	p := d.CheckClass(name)
 	serves := translate.BackendOfClass(d.LoadBalancerClass(name)).Serves
 	if p != nil && p.Reason == clusterv1.ReasonNotSupported && serves.Routes == translate.RoutesWithoutParent {
@@ -56,7 +56,7 @@ func checkClass(d syncer.Defaults, name string) *diag.Problem {
 func (c *ingressClass) place(
 	annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults,
 ) (p placement) {
-	check := func(class string) *diag.Problem { return checkClass(d, class) }
+	check := func(class string) *diagnostic.Problem { return checkClass(d, class) }
 	var current lbclass.Current
 	if route != nil {
 		current = lbclass.Current{
@@ -76,7 +76,7 @@ func (c *ingressClass) place(
 		differs := chooses && (choice.Outcome != lbclass.Selected || choice.Class != demanded.Class)
 		switch {
 		case demanded.Outcome == lbclass.NoInternalClass:
-			return placement{unmet: diag.Problemf(feedback.ReasonNoInternalClass,
+			return placement{unmet: diagnostic.Problemf(feedback.ReasonNoInternalClass,
 				"an internal address is requested, and this cluster has no usable internal class; ask the hub administrator to configure one")}
 		case demanded.Outcome != lbclass.Selected:
 			return placement{unmet: demanded.Problem}
@@ -119,17 +119,17 @@ func (c *ingressClass) place(
 	if !shared {
 		p.loadBalancer = LoadBalancerName(c.origin(p.class).Name)
 	}
-	p.domain = policy.IngressDomain(tenant, class)
+	p.domain = tenancy.IngressDomain(tenant, class)
 	return p
 }
 
 // checkPlacement returns why the settings of c cannot hold for an Ingress with the placement at, or nil.
-func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *diag.Problem {
+func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *diagnostic.Problem {
 	if !at.isShared() {
 		return at.unmet
 	}
 	if c.request().Pinned || len(c.spec.SourceRanges) > 0 {
-		return diag.Problemf(clusterv1.ReasonNotSupported, "sourceRanges, addresses and addressPool cannot apply because "+
+		return diagnostic.Problemf(clusterv1.ReasonNotSupported, "sourceRanges, addresses and addressPool cannot apply because "+
 			"all clusters share the address of the class %q; set another loadBalancerClass in the parameters", at.class)
 	}
 
@@ -137,7 +137,7 @@ func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha
 	if holder.parameters == c.parameters {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonNotSupported, "the class %q has only one address, which IngressClass %s uses; "+
+	return diagnostic.Problemf(clusterv1.ReasonNotSupported, "the class %q has only one address, which IngressClass %s uses; "+
 		"set another loadBalancerClass in the parameters, or give both IngressClasses the same parameters", at.class, holder.Name)
 }
 

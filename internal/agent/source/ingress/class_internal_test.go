@@ -5,14 +5,14 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
 // usableClasses is a hub in which every class exists.
 type usableClasses struct{ syncer.Defaults }
 
-func (usableClasses) Class() string                   { return "public" }
-func (usableClasses) CheckClass(string) *diag.Problem { return nil }
+func (usableClasses) Class() string                         { return "public" }
+func (usableClasses) CheckClass(string) *diagnostic.Problem { return nil }
 
 func (usableClasses) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{}

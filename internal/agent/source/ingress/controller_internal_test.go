@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -36,9 +36,9 @@ func (fakeDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{}
 }
 
-func (fakeDefaults) CheckClass(name string) *diag.Problem {
+func (fakeDefaults) CheckClass(name string) *diagnostic.Problem {
 	if name == "missing" {
-		return &diag.Problem{Reason: clusterv1.ReasonClassNotFound}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonClassNotFound}
 	}
 	return nil
 }

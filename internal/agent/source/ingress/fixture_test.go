@@ -22,8 +22,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -386,9 +386,9 @@ func (s *hubSettings) LoadBalancerClass(name string) *v1alpha1.LoadBalancerClass
 	return &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: s.class}
 }
 
-func (*hubSettings) CheckClass(name string) *diag.Problem {
+func (*hubSettings) CheckClass(name string) *diagnostic.Problem {
 	if name == "missing" {
-		return diag.Problemf(clusterv1.ReasonClassNotFound, "load balancer class %q not found", name)
+		return diagnostic.Problemf(clusterv1.ReasonClassNotFound, "load balancer class %q not found", name)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -42,7 +42,7 @@ func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a a
 
 	if leftBehind.Len() > 0 && in.Canary == nil {
 		b.problems.Add(feedback.ReasonHostSplit, "Requests to this address bypass the paths and access restrictions of Ingress %s, "+
-			"which has the same host and another IngressClass; move all Ingresses of a host together", diag.List(sets.List(leftBehind), 3))
+			"which has the same host and another IngressClass; move all Ingresses of a host together", diagnostic.List(sets.List(leftBehind), 3))
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 

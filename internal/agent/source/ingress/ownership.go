@@ -14,8 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -258,7 +258,7 @@ func (b *builder) reportConflicts(wanted []string) {
 	b.hasConflict = len(hostsOf) > 0
 	b.notices = map[string]syncer.Event{}
 	for _, other := range slices.Sorted(maps.Keys(hostsOf)) {
-		hosts := diag.List(hostsOf[other], 3)
+		hosts := diagnostic.List(hostsOf[other], 3)
 		holder := verdictOf[other].holder
 		if holder == nil {
 			const format = "This Ingress does not serve %s because namespace %s used them first and still has a reservation; " +
@@ -269,7 +269,7 @@ func (b *builder) reportConflicts(wanted []string) {
 
 		const format = "This Ingress does not serve %s because Ingress %s in another namespace was there first; " +
 			"use another host, or ask its owner to add %s to its annotation %s"
-		problem := *diag.Problemf(feedback.ReasonHostnameConflict, format, hosts, other, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces)
+		problem := *diagnostic.Problemf(feedback.ReasonHostnameConflict, format, hosts, other, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces)
 		b.problems = append(b.problems, problem)
 
 		const notice = "Ingress %s requests %s and is refused, so this Ingress is not affected; " +

@@ -12,9 +12,9 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -68,14 +68,14 @@ func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problem
 	return out
 }
 
-func noReadyPods(services []string) diag.Problem {
-	return *diag.Problemf(feedback.ReasonNoReadyPods, "Requests fail because there is no ready Pod for Service %s; "+
-		"check the selector and the readiness of the Pods", diag.List(services, 3))
+func noReadyPods(services []string) diagnostic.Problem {
+	return *diagnostic.Problemf(feedback.ReasonNoReadyPods, "Requests fail because there is no ready Pod for Service %s; "+
+		"check the selector and the readiness of the Pods", diagnostic.List(services, 3))
 }
 
 // lacksBackends is false for an Ingress that needs none, such as a redirect.
 func (o observation) lacksBackends() bool {
-	isInvalidBackend := func(p diag.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }
+	isInvalidBackend := func(p diagnostic.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }
 	return len(o.route.Spec.Backends) == 0 && slices.ContainsFunc(o.problems, isInvalidBackend)
 }
 
@@ -226,7 +226,7 @@ func readyNote(route *v1alpha1.Route, fromHub feedback.Problems) string {
 
 	// A degraded Route may not serve all of its hostnames.
 	if names := hostnames(route); len(names) > 0 && len(fromHub) == 0 {
-		note += " for " + diag.List(names, 10)
+		note += " for " + diagnostic.List(names, 10)
 	}
 	return note
 }

@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -166,7 +166,7 @@ func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) 
 
 func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (set syncer.Objects, report syncer.ReportFunc, err error) {
 	of, want := Key(l), NewDesired(l, have)
-	var problem *diag.Problem
+	var problem *diagnostic.Problem
 	report = func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		if res.Problem != nil {
 			// If only a TargetGroup write failed, the status of the hub's LoadBalancer is still valid.
@@ -186,12 +186,12 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			return set, report, nil
 		}
 	case have != nil && !owns(of, have):
-		problem = &diag.Problem{Reason: clusterv1.ReasonNameConflict, Message: fmt.Sprintf("an unrelated LoadBalancer named %s already exists in the hub; rename this LoadBalancer, or ask the hub administrator to delete the other one", have.Name)}
+		problem = &diagnostic.Problem{Reason: clusterv1.ReasonNameConflict, Message: fmt.Sprintf("an unrelated LoadBalancer named %s already exists in the hub; rename this LoadBalancer, or ask the hub administrator to delete the other one", have.Name)}
 	case have != nil && have.DeletionTimestamp != nil:
-		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the copy of this LoadBalancer in the hub is being deleted and will then be recreated"}
+		problem = &diagnostic.Problem{Reason: clusterv1.ReasonDeleting, Message: "the copy of this LoadBalancer in the hub is being deleted and will then be recreated"}
 		set.RequeueAfter = syncer.DeletionPollInterval
 	case known && !proxied && l.Spec.ClassName != "":
-		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("LoadBalancerClass %q in the hub does not use Fairlead proxies, so draining of Machines cannot be confirmed; recreate the LoadBalancer with a class that sets spec.proxy", l.Spec.ClassName)}
+		problem = &diagnostic.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("LoadBalancerClass %q in the hub does not use Fairlead proxies, so draining of Machines cannot be confirmed; recreate the LoadBalancer with a class that sets spec.proxy", l.Spec.ClassName)}
 		set.RequeueAfter = syncer.RejectedRetry
 	}
 	if problem != nil {
@@ -200,7 +200,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	set, err = r.groups(ctx, of, snapshot)
 	switch {
 	case l.Spec.ClassName == "":
-		problem = &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "spec.className is empty and the hub has no default class for this Tenant; set spec.className"}
+		problem = &diagnostic.Problem{Reason: clusterv1.ReasonNoClass, Message: "spec.className is empty and the hub has no default class for this Tenant; set spec.className"}
 		set.RequeueAfter = syncer.RejectedRetry
 	case classChanged: // The class is immutable, so delete and recreate the hub's LoadBalancer.
 		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval

@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
@@ -28,7 +28,7 @@ type Hub interface {
 	// ObserveTargets returns a function that reports the hub's view of g.Spec.Targets[at], such as
 	// whether it is drained. The since callback must return the generation of g in which a target
 	// last changed.
-	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error)
+	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) targetstate.TargetObservation, error)
 }
 
 // SetupFunc adds the Machine and Cluster controllers to mgr. Calling wake makes those controllers
@@ -73,7 +73,7 @@ func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) s
 }
 
 // ObserveTargets implements Hub.
-func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error) {
+func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) targetstate.TargetObservation, error) {
 	of, n, ok := ParseLocalGroup(g)
 	if !ok {
 		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", g.Namespace, g.Name)
@@ -90,12 +90,12 @@ func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, s
 		if ctx.Err() != nil || readCtx.Err() == nil {
 			return nil, err
 		}
-		return func(int) lifecycle.TargetObservation {
-			return lifecycle.TargetObservation{Observer: ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
+		return func(int) targetstate.TargetObservation {
+			return targetstate.TargetObservation{Observer: ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
 		}, nil
 	}
 	unverified := r.unverifiedReason(l, have)
-	return func(at int) lifecycle.TargetObservation {
+	return func(at int) targetstate.TargetObservation {
 		return Observe(g, at, in, since(&g.Spec.Targets[at]), unverified)
 	}, nil
 }

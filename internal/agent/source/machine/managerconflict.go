@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -37,14 +37,14 @@ type managerDetector struct {
 	now     func() time.Time
 
 	mu        sync.Mutex
-	liveness  *ack.Liveness
+	liveness  *proxystate.Liveness
 	leader    string // empty if no manager is active
 	polled    bool
 	forbidden bool // a Forbidden error was already logged
 }
 
 func newManagerDetector(tenant client.Reader, log *slog.Logger) *managerDetector {
-	return &managerDetector{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, liveness: ack.NewLiveness()}
+	return &managerDetector{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, liveness: proxystate.NewLiveness()}
 }
 
 // Start polls the manager's Lease until ctx is done.

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -58,11 +58,11 @@ func TestManagerDetectorFollowsLease(t *testing.T) {
 		"none":                      {{0, none, false, true}, {managerPollInterval, none, false, false}},
 		"Lease deleted":             {{0, held("m", now), true, true}, {managerPollInterval, held("m", now.Add(time.Second)), true, false}, {managerPollInterval, none, false, true}},
 		"Lease released":            {{0, held("m", now), true, true}, {managerPollInterval, held("", now), false, true}},
-		"Lease expires":             {{0, held("m", now), true, true}, {ack.LeaseTimeout - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
+		"Lease expires":             {{0, held("m", now), true, true}, {proxystate.LeaseTimeout - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
 		"Lease already expired":     {{0, held("m", early), false, true}, {managerPollInterval, held("m", early), false, false}},
 		"manager's clock is behind": {{0, held("m", early), false, true}, {managerPollInterval, held("m", early.Add(time.Second)), true, true}},
-		"manager's clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.LeaseTimeout, held("m", now.Add(time.Hour)), false, true}},
-		"later read fails":          {{0, held("m", now), true, true}, {2 * ack.LeaseTimeout, unreachable, true, false}, {1, none, false, true}},
+		"manager's clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {proxystate.LeaseTimeout, held("m", now.Add(time.Hour)), false, true}},
+		"later read fails":          {{0, held("m", now), true, true}, {2 * proxystate.LeaseTimeout, unreachable, true, false}, {1, none, false, true}},
 		"first read fails":          {{0, unreachable, true, false}, {1, unreachable, true, false}, {1, none, false, true}},
 		"read forbidden":            {{0, hidden, false, true}, {1, hidden, false, false}},
 		"leader changes":            {{0, held("m", now), true, true}, {1, held("n", now.Add(time.Second)), true, true}},

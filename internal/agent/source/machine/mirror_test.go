@@ -7,8 +7,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -160,11 +160,11 @@ func TestStatusObservedGeneration(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	l.Status, l.Generation = s, 5
-	s = Status(l, hubCopy, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
+	s = Status(l, hubCopy, false, "", &diagnostic.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
 	if c := meta.FindStatusCondition(s.Conditions, "Mirrored"); generation(s, "Programmed") != 4 || c.Status != metav1.ConditionFalse || c.Message != "The hub is unreachable." || len(s.Addresses) != 1 {
 		t.Errorf("%+v", s)
 	}
-	s = Status(l, nil, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
+	s = Status(l, nil, false, "", &diagnostic.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
 	if len(s.Addresses) != 1 {
 		t.Errorf("got status %+v, want the address kept while the hub is unreachable", s)
 	}

@@ -2,7 +2,7 @@ package machine
 
 import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
 	"k8s.io/apimachinery/pkg/types"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // ObserverName identifies the hub in target status messages.
@@ -45,8 +45,8 @@ func drained(g *v1alpha1.TargetGroup, uid string) bool {
 //
 // since is the generation of local in which the target last changed. Older copies are ignored,
 // because they could show a serving target as drained.
-func Observe(local *v1alpha1.TargetGroup, index int, hub *v1alpha1.TargetGroup, since int64, unverified string) lifecycle.TargetObservation {
-	s := lifecycle.TargetObservation{Observer: ObserverName}
+func Observe(local *v1alpha1.TargetGroup, index int, hub *v1alpha1.TargetGroup, since int64, unverified string) targetstate.TargetObservation {
+	s := targetstate.TargetObservation{Observer: ObserverName}
 	t := &local.Spec.Targets[index]
 	if hub == nil {
 		s.WaitReason = "the target has not been synced to the hub yet"

@@ -2,10 +2,10 @@ package machine
 
 import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,11 +20,11 @@ var mirroredConditions = []string{
 // the hub. hubCopy may be nil. inSync says whether hubCopy has the current spec of l; if not, the
 // conditions get an older observedGeneration. The Mirrored condition reports problem or, if that is
 // nil, that l was copied to hubLocation.
-func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
+func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string, problem *diagnostic.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
-	if selector, err := lifecycle.Selector(l); err == nil { // The targetsync controller reports invalid selectors.
-		s.TargetSelector = diag.Truncate(selector.String(), 4000)
+	if selector, err := targetstate.Selector(l); err == nil { // The targetsync controller reports invalid selectors.
+		s.TargetSelector = diagnostic.Truncate(selector.String(), 4000)
 	}
 	if hubCopy != nil && hubCopy.DeletionTimestamp == nil {
 		s.Addresses, s.Ports = hubCopy.Status.Addresses, hubCopy.Status.Ports
@@ -53,7 +53,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 	}
 	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "Mirrored to " + hubLocation + ".", ObservedGeneration: l.Generation}
 	if problem != nil {
-		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message)
+		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(problem.Message)
 	}
 	conditions.Put(&s.Conditions, m)
 	return s
@@ -63,7 +63,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 // has stopped syncing l to the hub.
 func PausedConditions(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
-	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused, diag.Sentence(why))
+	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused, diagnostic.Sentence(why))
 	return s.Conditions
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // AnnotationOriginGeneration is set on a TargetGroup's copy in the hub. It holds the generation of
@@ -81,7 +81,7 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	retention := syncer.EvaluateRetention(p.Hub.Annotations[v1alpha1.AnnotationRetainUntil], p.Now)
 	for i := range p.Hub.Spec.Targets {
 		t := *p.Hub.Spec.Targets[i].DeepCopy()
-		if uids[t.UID] || names[t.Name] || len(targets) == lifecycle.MaxTargets {
+		if uids[t.UID] || names[t.Name] || len(targets) == targetstate.MaxTargets {
 			continue
 		}
 		switch {

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -31,7 +31,7 @@ type ScaleDownTaint struct {
 // The result's Since is the timestamp in the taint's value or the time when the taint was first
 // seen, whichever is earlier. A taint whose value changed counts as a new taint.
 func ScaleDownTaintOf(n *v1.Node, before ScaleDownTaint, now time.Time) ScaleDownTaint {
-	i := slices.IndexFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == lifecycle.ScaleDownTaint })
+	i := slices.IndexFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == targetstate.ScaleDownTaint })
 	if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled || i < 0 {
 		return ScaleDownTaint{}
 	}

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -21,14 +21,14 @@ type tenantDefaults struct {
 	spec v1alpha1.TenantSpec
 }
 
-func (tenantDefaults) Synced() bool                     { return true }
-func (tenantDefaults) Class() string                    { return "public" }
-func (d tenantDefaults) Tenant() *v1alpha1.Tenant       { return &v1alpha1.Tenant{Spec: d.spec} }
-func (tenantDefaults) CheckClass(string) *diag.Problem  { return nil }
-func (tenantDefaults) AddressPools(string) []string     { return nil }
-func (tenantDefaults) Masquerades(string) bool          { return false }
-func (tenantDefaults) Proxied(string) (yes, known bool) { return true, true }
-func (tenantDefaults) TargetType() v1alpha1.TargetType  { return v1alpha1.TargetTypeNodePort }
+func (tenantDefaults) Synced() bool                          { return true }
+func (tenantDefaults) Class() string                         { return "public" }
+func (d tenantDefaults) Tenant() *v1alpha1.Tenant            { return &v1alpha1.Tenant{Spec: d.spec} }
+func (tenantDefaults) CheckClass(string) *diagnostic.Problem { return nil }
+func (tenantDefaults) AddressPools(string) []string          { return nil }
+func (tenantDefaults) Masquerades(string) bool               { return false }
+func (tenantDefaults) Proxied(string) (yes, known bool)      { return true, true }
+func (tenantDefaults) TargetType() v1alpha1.TargetType       { return v1alpha1.TargetTypeNodePort }
 
 func (tenantDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass { return nil }
 

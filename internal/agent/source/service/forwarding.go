@@ -11,10 +11,10 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -222,7 +222,7 @@ func directRequest(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBal
 	if needsNodePorts && podtargets.LacksNodePorts(s) {
 		return requestImpossible, obstacleNoNodePorts
 	}
-	again := diag.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)
+	again := diagnostic.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)
 	return fmt.Sprintf("class=%s,sourceIP=%s,probe=%s", class.Name, class.Spec.Proxy.SourceIP, again), ""
 }
 

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -114,7 +114,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		set = r.backendGroup(s, l, backend, want)
 	case podSet != "":
 		accepted = podsAccepted(pods, want)
-		var problem *diag.Problem
+		var problem *diagnostic.Problem
 		set.Dependencies, podWait, problem = podtargets.Groups(ctx, r.Env, r.writer, want.targetSet(s), have)
 		want.reportTunnelProblem(problem, have)
 	}

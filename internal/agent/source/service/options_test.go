@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
-	"fairlead.dev/fairlead/internal/translate"
 	v1 "k8s.io/api/core/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
@@ -39,7 +39,7 @@ func (w *Desired) setTunneledPorts(s *v1.Service, from []discoveryv1.EndpointSli
 
 // reportTunnelProblem records a problem from podtargets.Groups, or nothing if it is nil. Without any targets
 // in the hub, it is the Service's main problem.
-func (w *Desired) reportTunnelProblem(problem *diag.Problem, have map[int]*v1alpha1.TargetGroup) {
+func (w *Desired) reportTunnelProblem(problem *diagnostic.Problem, have map[int]*v1alpha1.TargetGroup) {
 	if problem == nil {
 		return
 	}

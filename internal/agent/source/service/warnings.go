@@ -15,7 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	utilnet "k8s.io/utils/net"
@@ -70,7 +70,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		}
 	}
 	if len(unknown) > 0 {
-		w.addWarning("", feedback.ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
+		w.addWarning("", feedback.ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diagnostic.List(unknown, maxListedAnnotations))
 	}
 	if s.Annotations[v1alpha1.AnnotationForwarding] != "" && !selectsNAT(s) {
 		w.addWarning("", feedback.ReasonSettingIgnored,
@@ -81,7 +81,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		return
 	}
 	if len(foreign) > 0 {
-		w.addWarning("", feedback.ReasonSettingIgnored, "Annotations of other load balancers are ignored, so their behavior is lost; remove "+diag.List(foreign, maxListedAnnotations))
+		w.addWarning("", feedback.ReasonSettingIgnored, "Annotations of other load balancers are ignored, so their behavior is lost; remove "+diagnostic.List(foreign, maxListedAnnotations))
 	}
 	inUse := slices.Concat(w.Spec.Addresses, allPublishedIPs(s))
 	checkRequest := func(field, value string) {
@@ -118,7 +118,7 @@ func (w *Desired) warnSurplusAddresses(s *v1.Service) {
 			}
 		}
 		if requested.Len() > 1 && !published.IsSuperset(requested) {
-			w.addWarning("", feedback.ReasonSettingIgnored, "Only one of the requested addresses "+diag.List(sets.List(requested), 3)+
+			w.addWarning("", feedback.ReasonSettingIgnored, "Only one of the requested addresses "+diagnostic.List(sets.List(requested), 3)+
 				" is used because a Service has one address per IP family; remove the others, or create a Service for each")
 		}
 	}
@@ -180,12 +180,12 @@ func (w *Desired) hiddenClientsMessage(obstacle string) string {
 
 	message := "even with Local, Pods, ipBlock policies and allow lists see the load balancer's IP instead of the client's"
 	if len(hidden) < len(w.Spec.Ports) {
-		message += " on " + diag.List(hidden, 3)
+		message += " on " + diagnostic.List(hidden, 3)
 	}
 	message += "; restrict clients with spec.loadBalancerSourceRanges"
 
 	if cause := cmp.Or(w.forwarding.fallback, obstacle); cause != "" {
-		message += ". Direct forwarding is not used: " + diag.Truncate(cause, maxCause)
+		message += ". Direct forwarding is not used: " + diagnostic.Truncate(cause, maxCause)
 	}
 	if w.forwarding.fallback != "" && w.forwarding.request != requestImpossible {
 		message += ". To try it, set the annotation " + v1alpha1.AnnotationProbeDirect + " to a new value"

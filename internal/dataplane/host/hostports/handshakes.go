@@ -3,7 +3,7 @@ package hostports
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Handshakes implements dataplane.HandshakeCounter for all listeners with a private port.

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const tablePrefix = "fairlead_ports_"

@@ -12,7 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestSharedAddressStaysUntilItsLastFrontendIsRemoved(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const blue, green lb.TenantID = "blue", "green"

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // unreachable has a port on which no server can listen.

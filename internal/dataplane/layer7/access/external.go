@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // maxResponseBytes limits the body of an authenticator's response.

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // grpcAuthenticator fails the call if it has no response.

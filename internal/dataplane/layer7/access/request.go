@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // maxExpandedBytes bounds the results of all templates for a request, which can repeat a long header.

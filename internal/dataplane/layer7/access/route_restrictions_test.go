@@ -5,7 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestQuestionObeysRestrictionsWithConditions(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // publishEquallyLimited publishes two Routes that each admit one request at a time.

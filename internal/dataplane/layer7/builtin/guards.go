@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/regex"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // tenantLoads counts the requests of each tenant, and its connections on shared TLS listeners.

@@ -25,7 +25,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/access"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestAccessRequestHasTheClientsUpgradeAndNoInternalHeaders(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // gRPC closes a connection after metadata that is too long or invalid. Text from a request belongs in a message.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // runtimeAdmin is an admin interface with statistics and runtime keys.

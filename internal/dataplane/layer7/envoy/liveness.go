@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const (

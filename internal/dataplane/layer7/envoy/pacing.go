@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Envoy keeps each replaced version of a listener, and each removed filter chain, for drainTime. That

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 // A new Envoy replaces an old one on the same ports, which they share with SO_REUSEPORT:

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestApplyWaitsForEveryEnvoyWithClients(t *testing.T) {

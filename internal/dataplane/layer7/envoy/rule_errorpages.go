@@ -14,9 +14,9 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 
-	"fairlead.dev/fairlead/internal/budget"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // After an error, Envoy adds errorPageHeader to the request and routes it again. A route at the start of

@@ -18,8 +18,8 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // A burst of requests that a rule enlarges can fill Envoy's memory between two calls of Load, so each one

@@ -6,7 +6,7 @@ import (
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const matchFeatures = lb.FeatureRegexPaths | lb.FeatureHeaderMatches | lb.FeatureRequestMatches | lb.FeaturePercent

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 var redirectCodes = map[int]routev3.RedirectAction_RedirectResponseCode{

@@ -8,8 +8,8 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/regex"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/regex"
 )
 
 func applyRewrites(route *routev3.Route, rule *lb.Rule) {

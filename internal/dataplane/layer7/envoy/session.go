@@ -10,7 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/bind"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // session configures one Envoy process for as long as it is connected.

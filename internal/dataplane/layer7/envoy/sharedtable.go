@@ -3,7 +3,7 @@ package envoy
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Browsers reuse a connection for all hosts that its certificate covers, and not all of them retry after

@@ -3,7 +3,7 @@ package envoy
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func sharingHost(h *lb.Host, tenant lb.TenantID) *lb.Host {

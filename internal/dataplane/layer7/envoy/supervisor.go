@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"golang.org/x/sys/unix"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // templateFormat returns the Envoy format string for a valid template.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 // Timers wake Envoy's main thread and each worker several times per second, with or without traffic and a

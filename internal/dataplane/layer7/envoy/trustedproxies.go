@@ -29,7 +29,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/access"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Envoy knows three addresses. The direct one is the peer of the socket. A PROXY header replaces it as the

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // pods gives the backend "web" an endpoint for each name. Each answers with its name.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestHeldAmplifiedRequestsSpareOtherTenants(t *testing.T) {

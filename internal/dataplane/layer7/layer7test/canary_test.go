@@ -5,7 +5,7 @@ package layer7test
 import (
 	"net/http"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func asCanary(r *lb.Rule) { r.Canary = true }

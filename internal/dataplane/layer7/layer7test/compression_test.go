@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const firstChunk = "first chunk"

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/golden"
 )
 

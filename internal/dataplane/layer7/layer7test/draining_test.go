@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestDrainingEnvoyAsksClientsToReconnect(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // answerWith makes the named backend answer with status. The result holds the last request, and counts them.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func testUnpublishedPaths(e *env) {

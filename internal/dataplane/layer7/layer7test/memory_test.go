@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // estimate returns the smallest budget in which all routes fit.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func TestEnvoyDelaysOnlyTheNewTLSSettingsOfANoisyTenant(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 const differencesPage = "../../../../docs/reference/nginx-differences.md"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // sendRaw sends a request that net/http would correct or refuse to send. Each header is a whole line.

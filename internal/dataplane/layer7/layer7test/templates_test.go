@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 func testHeaderTemplates(e *env) {

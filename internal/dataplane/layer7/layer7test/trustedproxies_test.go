@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // peer connects from an address, and starts each connection with the preamble.

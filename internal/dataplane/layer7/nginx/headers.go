@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // With an absolute URI, nginx routes by the host in the URI, which is $host, and the Host header can name

@@ -2,7 +2,7 @@ package nft
 
 import (
 	"encoding/binary"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 	"net/netip"
 )

@@ -22,8 +22,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -189,7 +189,7 @@ func (b *Backend) allNamespaces(ctx context.Context, o client.Object) []reconcil
 		if err := b.manager.Client.List(ctx, routes, client.UnsafeDisableDeepCopy); err != nil {
 			b.manager.Logger.Error("failed to list Routes", "err", err)
 		}
-		for route := range policy.Items(routes.Items) {
+		for route := range tenancy.Items(routes.Items) {
 			if route.Spec.ClassName == class.Name {
 				requests = append(requests, setup.Request(route.Namespace, ""))
 			}
@@ -307,13 +307,13 @@ func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 		classes:      map[string]*v1alpha1.LoadBalancerClass{},
 		certificates: map[string]bool{},
 	}
-	for class := range policy.Items(classes.Items) {
+	for class := range tenancy.Items(classes.Items) {
 		if usesContour(class) {
 			in.classes[class.Name] = class
 		}
 	}
 	var hostnames []string
-	for route := range policy.Items(routes.Items) {
+	for route := range tenancy.Items(routes.Items) {
 		if in.classes[route.Spec.ClassName] != nil {
 			in.routes = append(in.routes, route)
 			hostnames = append(hostnames, overlap.Hostnames(route)...)

@@ -11,11 +11,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -56,7 +56,7 @@ type inputs struct {
 	// tenant is nil if the namespace has no Tenant.
 	tenant *v1alpha1.Tenant
 	// delegations is correct only for the hostnames of routes.
-	delegations policy.Delegations
+	delegations tenancy.Delegations
 	// classes holds the classes that use Contour.
 	classes map[string]*v1alpha1.LoadBalancerClass
 	// routes holds the Routes of Contour classes, sorted by name.
@@ -100,7 +100,7 @@ func newPlan(in *inputs) *plan {
 
 // admitRoutes applies the tenant's budget to the Routes of a class. The route controller reports the problems.
 func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass) *budget.Admission {
-	delegations := func() policy.Delegations { return p.delegations }
+	delegations := func() tenancy.Delegations { return p.delegations }
 	admission := budget.NewAdmission()
 	admission.SetLimit(translate.RouteMemory(p.tenant))
 	for _, route := range p.routes {
@@ -163,7 +163,7 @@ func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
 	for _, r := range routes {
 		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts, nil); problem != nil {
 			status := p.results[r.Name]
-			status.Degraded = append(status.Degraded, diag.Problem{Reason: problem.Reason, Message: problem.Message})
+			status.Degraded = append(status.Degraded, diagnostic.Problem{Reason: problem.Reason, Message: problem.Message})
 		}
 	}
 }
@@ -195,7 +195,7 @@ func (p *plan) restrict(model *lb.Route) *lb.Route {
 	var hosts []lb.VirtualHost
 	for _, h := range model.Hosts {
 		if coversAny(h.Name, model.Reserved) {
-			status.Degraded = append(status.Degraded, *diag.Problemf(v1alpha1.ReasonHostnameNotAllowed,
+			status.Degraded = append(status.Degraded, *diagnostic.Problemf(v1alpha1.ReasonHostnameNotAllowed,
 				"hostname %s is not served because it covers a hostname of another cluster; list the hostnames individually", h.Name))
 			continue
 		}
@@ -209,7 +209,7 @@ func (p *plan) restrict(model *lb.Route) *lb.Route {
 
 	for _, h := range hosts {
 		if h.Certificate != "" && !p.certificates[h.Certificate] {
-			status.Degraded = append(status.Degraded, *diag.Problemf(clusterv1.ReasonInvalid,
+			status.Degraded = append(status.Degraded, *diagnostic.Problemf(clusterv1.ReasonInvalid,
 				"the certificate for %s is not used because it is missing or invalid; "+
 					"use an RSA key with at least 2048 bits, or an ECDSA key with at least 256", h.Name))
 		}
@@ -219,9 +219,9 @@ func (p *plan) restrict(model *lb.Route) *lb.Route {
 	switch {
 	case problem == nil:
 	case problem.Effect == lb.Degraded:
-		status.Degraded = append(status.Degraded, diag.Problem{Reason: problem.Reason, Message: problem.Message})
+		status.Degraded = append(status.Degraded, diagnostic.Problem{Reason: problem.Reason, Message: problem.Message})
 	default:
-		status.Failure = &diag.Problem{Reason: problem.Reason, Message: problem.Message}
+		status.Failure = &diagnostic.Problem{Reason: problem.Reason, Message: problem.Message}
 	}
 	return model
 }
@@ -291,7 +291,7 @@ func (p *plan) addresses(b v1alpha1.RouteBackend, key string) []netip.Addr {
 func (p *plan) targets(b v1alpha1.RouteBackend) []lb.Target {
 	var ready, unready []lb.Target
 	selector := labels.SelectorFromSet(b.Selector)
-	for g := range policy.Items(p.groups) {
+	for g := range tenancy.Items(p.groups) {
 		if !selector.Matches(labels.Set(g.Labels)) {
 			continue
 		}

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
@@ -67,7 +67,7 @@ func TestPlanTranslatesVirtualHosts(t *testing.T) {
 				{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: v1alpha1.TenantSpec{Hostnames: []string{"bank.example.com"}}},
 			}
 			class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contour"}, Spec: v1alpha1.LoadBalancerClassSpec{Contour: &v1alpha1.ClassContour{}}}
-			delegations := policy.Delegate(policy.Items(tenants), policy.Items([]v1alpha1.LoadBalancerClass{*class}))
+			delegations := tenancy.Delegate(tenancy.Items(tenants), tenancy.Items([]v1alpha1.LoadBalancerClass{*class}))
 			p := newPlan(&inputs{namespace: "prod", tenant: &tenants[0], delegations: delegations, routes: []*v1alpha1.Route{route}, classes: map[string]*v1alpha1.LoadBalancerClass{"contour": class}})
 			failure := ""
 			if f := p.results["shop"].Failure; f != nil {
@@ -93,7 +93,7 @@ func TestPlanReportsMissingDefaultCertificate(t *testing.T) {
 		p := newPlan(&inputs{
 			namespace:   "prod",
 			tenant:      &tenants[0],
-			delegations: policy.Delegations{"*.example.com": "prod"},
+			delegations: tenancy.Delegations{"*.example.com": "prod"},
 			routes:      []*v1alpha1.Route{route},
 			classes:     map[string]*v1alpha1.LoadBalancerClass{"contour": class},
 		})

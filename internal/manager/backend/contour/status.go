@@ -4,8 +4,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -45,14 +45,14 @@ func statusOf(proxy *unstructured.Unstructured, now time.Time) backend.RouteStat
 	out := backend.RouteStatus{Addresses: status.addresses()}
 	switch {
 	case valid != nil && valid.Status != metav1.ConditionTrue:
-		out.Failure = diag.Problemf(clusterv1.ReasonInvalid,
+		out.Failure = diagnostic.Problemf(clusterv1.ReasonInvalid,
 			"Contour rejected HTTPProxy %s (%s); if this persists, ask the hub administrator to check it", name, valid.detail())
 	case overdue && len(status.Conditions) == 0:
-		out.Failure = diag.Problemf(clusterv1.ReasonNotServed,
+		out.Failure = diagnostic.Problemf(clusterv1.ReasonNotServed,
 			"Contour has not processed HTTPProxy %s; ask the hub administrator to check that Contour is running "+
 				"and uses the class's spec.contour.ingressClassName", name)
 	case overdue && len(out.Addresses) == 0:
-		out.Failure = diag.Problemf(clusterv1.ReasonNotServed,
+		out.Failure = diagnostic.Problemf(clusterv1.ReasonNotServed,
 			"Contour has no address; ask the hub administrator to check its Envoy Service, or to set its --ingress-status-address")
 	case valid == nil || len(out.Addresses) == 0:
 		out.Failure = waiting()
@@ -90,11 +90,11 @@ func (c *httpProxyCondition) detail() string {
 	return c.Message
 }
 
-func waiting() *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for Contour to accept the HTTPProxies")
+func waiting() *diagnostic.Problem {
+	return diagnostic.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for Contour to accept the HTTPProxies")
 }
 
-func notWritten(err error) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonNotServed,
-		"the hub cannot configure Contour (%v); ask the hub administrator to install Contour, then %s", err, diag.GrantPermissions("contour"))
+func notWritten(err error) *diagnostic.Problem {
+	return diagnostic.Problemf(clusterv1.ReasonNotServed,
+		"the hub cannot configure Contour (%v); ask the hub administrator to install Contour, then %s", err, diagnostic.GrantPermissions("contour"))
 }

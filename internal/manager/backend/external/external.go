@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // Backend implements backend.Backend for load balancers that another system runs. It creates no
@@ -67,12 +67,12 @@ type observer struct {
 
 func (*observer) State() backend.ObserverState { return backend.ObserverState{} }
 
-func (o *observer) Observe(_ context.Context, g *v1alpha1.TargetGroup, _ func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
-	return func(at int) lifecycle.TargetObservation {
+func (o *observer) Observe(_ context.Context, g *v1alpha1.TargetGroup, _ func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
+	return func(at int) targetstate.TargetObservation {
 		annotations, exists := o.Annotations(g.Spec.Targets[at].UID)
 		if !exists && g.IsDraining(at) {
-			return lifecycle.TargetObservation{Observer: o.source, Drained: true}
+			return targetstate.TargetObservation{Observer: o.source, Drained: true}
 		}
-		return lifecycle.ObserveAnnotations(annotations, o.LoadBalancer.Name, o.source, g.IsDraining(at))
+		return targetstate.ObserveAnnotations(annotations, o.LoadBalancer.Name, o.source, g.IsDraining(at))
 	}, nil
 }

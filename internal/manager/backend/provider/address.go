@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
@@ -87,7 +87,7 @@ func (k *Backend) addressRequest(req *backend.Request) ipam.Request {
 
 // allocate prepares the address for a provider object that does not exist. It returns a Problem if
 // the object must not be created yet. The allocator enqueues the LoadBalancer when that changes.
-func (k *Backend) allocate(ctx context.Context, req *backend.Request) (*diag.Problem, error) {
+func (k *Backend) allocate(ctx context.Context, req *backend.Request) (*diagnostic.Problem, error) {
 	if !translate.ProviderUsesPools(req.LoadBalancer, req.Class) {
 		return nil, k.Allocator.ReleaseExternal(ctx, req.Ref())
 	}
@@ -98,7 +98,7 @@ func (k *Backend) allocate(ctx context.Context, req *backend.Request) (*diag.Pro
 	if err != nil || result.Reason == "" {
 		return nil, err
 	}
-	return &diag.Problem{Reason: result.Reason, Message: result.Message}, nil
+	return &diagnostic.Problem{Reason: result.Reason, Message: result.Message}, nil
 }
 
 // keepAddress keeps the address of the existing provider object o allocated, and adds any problems
@@ -113,7 +113,7 @@ func (k *Backend) keepAddress(ctx context.Context, req *backend.Request, o *unst
 	if !address.IsValid() {
 		k.Allocator.RemoveWaiter(req.Ref())
 		if usesPools {
-			state.addressProblem = diag.Problemf(clusterv1.ReasonAddressNotInPool,
+			state.addressProblem = diagnostic.Problemf(clusterv1.ReasonAddressNotInPool,
 				"the provider chose the address, because the class had no address pools at the time or the provider lacks spec.address; recreate the load balancer, or remove the class's addressPools")
 		}
 		return state, nil
@@ -121,7 +121,7 @@ func (k *Backend) keepAddress(ctx context.Context, req *backend.Request, o *unst
 
 	n := k.addressRequest(req)
 	if len(n.Addresses) > 0 && !slices.Contains(n.Addresses, address) {
-		state.addressProblem = diag.Problemf(clusterv1.ReasonNotSupported,
+		state.addressProblem = diagnostic.Problemf(clusterv1.ReasonNotSupported,
 			"a provider's address cannot change from %s to %s; remove the request, or recreate the load balancer", address, n.Addresses[0])
 	}
 	n.Addresses = []netip.Addr{address}
@@ -138,14 +138,14 @@ func (k *Backend) keepAddress(ctx context.Context, req *backend.Request, o *unst
 
 	switch {
 	case len(result.Entries) == 0:
-		state.unallocated = &diag.Problem{Reason: result.Reason, Message: result.Message}
+		state.unallocated = &diagnostic.Problem{Reason: result.Reason, Message: result.Message}
 	case len(state.Addresses) > 0 && state.Addresses[0].Value != address.String():
 		state.Reason = clusterv1.ReasonEndpointMismatch
 		state.Message = fmt.Sprintf("the provider listens on %s instead of the allocated address %s; set spec.address of %s %s to %[2]s, or use a class without addressPools",
 			state.Addresses[0].Value, address, o.GetKind(), o.GetName())
 		state.Endpoint = clusterv1.Endpoint{}
 	case result.Reason != "":
-		state.addressProblem = &diag.Problem{Reason: result.Reason, Message: result.Message}
+		state.addressProblem = &diagnostic.Problem{Reason: result.Reason, Message: result.Message}
 	}
 	return state, nil
 }

@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
@@ -36,7 +36,7 @@ func newTestAllocator(c client.Client) *allocator.Allocator {
 		Logger:       slog.New(slog.DiscardHandler),
 		Client:       c,
 		Reader:       c,
-		Applied:      func(string, ack.Version) bool { return true },
+		Applied:      func(string, proxystate.Version) bool { return true },
 		Enqueue:      func(ipam.Ref) {},
 		UsageChanged: func(_, _ []string) {},
 	})

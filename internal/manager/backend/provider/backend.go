@@ -7,13 +7,13 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -152,7 +152,7 @@ func (k *Backend) watchKind(ctx context.Context, kind schema.GroupVersionKind) e
 
 // copyEndpoint copies the provider object's endpoint to a LoadBalancer that has none. It returns a
 // Problem if the API server rejects the endpoint as invalid.
-func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (invalid *diag.Problem, err error) {
+func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (invalid *diagnostic.Problem, err error) {
 	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
 		return nil, nil
 	}
@@ -161,7 +161,7 @@ func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e
 	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsInvalid(err):
-		return &diag.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("cannot copy the endpoint that the provider reports to this LoadBalancer, because the endpoint is invalid; set spec.endpoint manually: %v", err)}, nil
+		return &diagnostic.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("cannot copy the endpoint that the provider reports to this LoadBalancer, because the endpoint is invalid; set spec.endpoint manually: %v", err)}, nil
 	case err != nil:
 		return nil, fmt.Errorf("setting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}

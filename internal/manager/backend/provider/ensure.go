@@ -6,12 +6,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -171,8 +171,8 @@ func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer,
 // nil. A new provider object could not report when that drain completes.
 func pendingDrain(l *clusterv1.LoadBalancer, ref reference) *blocker {
 	for _, t := range l.Status.Targets {
-		switch lifecycle.State(t.State) {
-		case lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
+		switch targetstate.State(t.State) {
+		case targetstate.Removing, targetstate.Disabling, targetstate.Updating:
 			return newBlocker(clusterv1.ReasonWaitingForProvider, "target %s is in state %s; %s cannot be replaced until the target has drained", t.Name, t.State, ref.describe(l.Namespace))
 		}
 	}
@@ -188,7 +188,7 @@ func (k *Backend) PauseReason(ctx context.Context, l *clusterv1.LoadBalancer) (s
 // clusterOf returns the Cluster of l, or nil if it has none, and the reason why reconciliation of l
 // is paused, if any.
 func (k *Backend) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *unstructured.Unstructured, pauseReason string, err error) {
-	if name := lifecycle.ClusterName(l); name != "" {
+	if name := targetstate.ClusterName(l); name != "" {
 		c, err = contract.GetCluster(ctx, k.Reader, k.RESTMapper, types.NamespacedName{Namespace: l.Namespace, Name: name})
 		if apierrors.IsForbidden(err) {
 			return nil, fmt.Sprintf("the manager lacks RBAC permission to check whether Cluster %s is paused; run fairlead check for the fix (%v)", name, err), nil
@@ -343,7 +343,7 @@ func cloneTemplate(l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVe
 	}
 	labels, annotations := stringMap(part("metadata", "labels")), stringMap(part("metadata", "annotations"))
 	annotations[v1alpha1.AnnotationClonedFromTemplate], labels[moveLabel] = from.GetName(), ""
-	if c := lifecycle.ClusterName(l); c != "" {
+	if c := targetstate.ClusterName(l); c != "" {
 		labels[clusterv1.ClusterNameLabel] = c
 	}
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}

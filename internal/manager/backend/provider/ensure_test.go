@@ -10,9 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -110,8 +110,8 @@ func TestSwitchProviderObject(t *testing.T) {
 	l.Spec.InfrastructureRef.Kind = "Bar"
 	ensure("replacement's CRD is missing", "192.0.2.1", clusterv1.ReasonProviderNotInstalled, "the CRD for Bar")
 	setReference(l, "b")
-	for _, state := range []lifecycle.State{lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating} {
-		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(lifecycle.Active)}, {Name: "m-2", State: string(state)}}
+	for _, state := range []targetstate.State{targetstate.Removing, targetstate.Disabling, targetstate.Updating} {
+		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(targetstate.Active)}, {Name: "m-2", State: string(state)}}
 		ensure("target is draining", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is in state "+string(state)+"; FooLoadBalancer shop/a")
 		if progress, err := k.detach(t.Context(), l); err != nil || !strings.Contains(progress, "target m-2 is") {
 			t.Errorf("detach() = %q, %v, want it to wait for target m-2", progress, err)
@@ -120,7 +120,7 @@ func TestSwitchProviderObject(t *testing.T) {
 			t.Errorf("unexpected owners: a has %q, b has %q", a, b)
 		}
 	}
-	l.Status.Targets[1].State = string(lifecycle.Removed)
+	l.Status.Targets[1].State = string(targetstate.Removed)
 	ensure("another", "192.0.2.2", "", "")
 	if a, b := k.owner(t, "a"), k.owner(t, "b"); a != "" || b != "web" {
 		t.Errorf("unexpected owners: a has %q, b has %q", a, b)

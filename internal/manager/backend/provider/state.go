@@ -7,8 +7,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -34,7 +34,7 @@ type State struct {
 	cause metav1.Condition
 	// unallocated explains why the provider object has no allocated address, and addressProblem why
 	// its address is not the requested one. Tenants may read both.
-	unallocated, addressProblem *diag.Problem
+	unallocated, addressProblem *diagnostic.Problem
 }
 
 // unreadableState returns the state to report when the provider's custom resources cannot be read.
@@ -138,9 +138,9 @@ func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	}
 	switch degraded := all[contract.ConditionDegraded]; {
 	case late != "":
-		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
+		out.Degraded = &diagnostic.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
 	case degraded.Status == metav1.ConditionTrue:
-		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s reports %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
+		out.Degraded = &diagnostic.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s reports %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
 	}
 	return out
 }

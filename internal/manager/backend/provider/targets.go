@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -33,13 +33,13 @@ func (*targetObserver) State() backend.ObserverState {
 
 // Observe implements backend.TargetObserver. It looks up each target in the provider's status by
 // name and address, and ignores a status that predates the target's latest change.
-func (o *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+func (o *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	report, explanation, err := o.readTargets(ctx, o.loadBalancer, o.class)
 	if err != nil {
 		return nil, err
 	}
-	return func(at int) lifecycle.TargetObservation {
-		s := lifecycle.TargetObservation{Observer: "the provider", WaitReason: explanation}
+	return func(at int) targetstate.TargetObservation {
+		s := targetstate.TargetObservation{Observer: "the provider", WaitReason: explanation}
 		if report == nil {
 			return s
 		}

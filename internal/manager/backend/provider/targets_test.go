@@ -6,9 +6,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -39,23 +39,23 @@ func TestObserveIgnoresStaleAndAmbiguousStatus(t *testing.T) {
 	for name, tt := range map[string]struct {
 		status *contract.Status
 		at     int
-		want   lifecycle.TargetObservation
+		want   targetstate.TargetObservation
 	}{
-		"no object":                         {nil, 1, lifecycle.TargetObservation{}},
-		"no observed generation":            {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, lifecycle.TargetObservation{}},
-		"removed":                           {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{Drained: true}},
-		"removed at the drain's generation": {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{Drained: true}},
-		"stale removal":                     {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{}},
-		"different group UID":               {other, 1, lifecycle.TargetObservation{}},
-		"disabled":                          {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, lifecycle.TargetObservation{Drained: true}},
-		"removing":                          {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, lifecycle.TargetObservation{}},
-		"different address":                 {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, lifecycle.TargetObservation{}},
-		"duplicate name":                    {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, lifecycle.TargetObservation{}},
-		"not reported":                      {status(7), 1, lifecycle.TargetObservation{}},
-		"active":                            {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.TargetObservation{Live: 1, Healthy: 1}},
-		"unhealthy":                         {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, lifecycle.TargetObservation{Live: 1, Unhealthy: 1}},
-		"adding":                            {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, lifecycle.TargetObservation{Live: 1}},
-		"stale active state":                {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.TargetObservation{}},
+		"no object":                         {nil, 1, targetstate.TargetObservation{}},
+		"no observed generation":            {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, targetstate.TargetObservation{}},
+		"removed":                           {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, targetstate.TargetObservation{Drained: true}},
+		"removed at the drain's generation": {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, targetstate.TargetObservation{Drained: true}},
+		"stale removal":                     {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, targetstate.TargetObservation{}},
+		"different group UID":               {other, 1, targetstate.TargetObservation{}},
+		"disabled":                          {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, targetstate.TargetObservation{Drained: true}},
+		"removing":                          {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, targetstate.TargetObservation{}},
+		"different address":                 {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, targetstate.TargetObservation{}},
+		"duplicate name":                    {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, targetstate.TargetObservation{}},
+		"not reported":                      {status(7), 1, targetstate.TargetObservation{}},
+		"active":                            {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, targetstate.TargetObservation{Live: 1, Healthy: 1}},
+		"unhealthy":                         {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, targetstate.TargetObservation{Live: 1, Unhealthy: 1}},
+		"adding":                            {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, targetstate.TargetObservation{Live: 1}},
+		"stale active state":                {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, targetstate.TargetObservation{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			by := &targetObserver{loadBalancer: &clusterv1.LoadBalancer{}, readTargets: fakeProvider{tt.status}.ReadTargets}

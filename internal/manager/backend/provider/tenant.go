@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -61,9 +61,9 @@ func (s State) forTenant(l *clusterv1.LoadBalancer) State {
 	}
 	switch {
 	case s.cause.Reason == contract.ReasonNoActiveTargets:
-		s.Degraded = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target passes its health check yet; check the Service's Pods, or "+ask, l.Spec.ClassName)
+		s.Degraded = diagnostic.Problemf(clusterv1.ReasonNoActiveTargets, "no target passes its health check yet; check the Service's Pods, or "+ask, l.Spec.ClassName)
 	case s.Degraded != nil:
-		s.Degraded = diag.Problemf(s.Degraded.Reason, "the load balancer could not be updated; "+ask, l.Spec.ClassName)
+		s.Degraded = diagnostic.Problemf(s.Degraded.Reason, "the load balancer could not be updated; "+ask, l.Spec.ClassName)
 	}
 	return s
 }

@@ -16,16 +16,16 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
@@ -54,7 +54,7 @@ type Options struct {
 	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
 	QuotaUsed func(namespace string) int
 	// ProxiesFor returns the proxies that may have connections to a group's targets, sorted by name.
-	ProxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
+	ProxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error)
 	Now        func() time.Time
 }
 
@@ -187,7 +187,7 @@ func (b *Backend) evaluate(f *evaluation) {
 	need := b.requiredVersions(f)
 	q := b.pending.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()})
 	proxies := f.withPublicHosts(b.Tracker.Pool(f.pool))
-	f.programmed = ack.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
+	f.programmed = proxystate.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
 	f.hosts, _ = f.publicHosts(q.need, proxies)
 	b.pending.setResult(ref, f.programmed)
 	f.splitUnpublishedProblems(q.need, proxies)
@@ -195,17 +195,17 @@ func (b *Backend) evaluate(f *evaluation) {
 
 // requiredVersions returns the resource versions that a proxy must have applied before the
 // LoadBalancer is Programmed.
-func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
-	var groups ack.Version
+func (b *Backend) requiredVersions(f *evaluation) proxystate.Vector {
+	var groups proxystate.Version
 	for i := range f.Groups {
 		groups = max(groups, b.Versions.Of(&f.Groups[i]))
 	}
-	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(f.LoadBalancer), ack.Addresses: f.allocation.Version, ack.TargetGroups: groups}
+	need := proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer), proxystate.Addresses: f.allocation.Version, proxystate.TargetGroups: groups}
 	if f.Class != nil {
-		need[ack.Classes] = b.Versions.Of(f.Class)
+		need[proxystate.Classes] = b.Versions.Of(f.Class)
 	}
 	if f.Tenant != nil {
-		need[ack.Tenants] = b.Versions.Of(f.Tenant)
+		need[proxystate.Tenants] = b.Versions.Of(f.Tenant)
 	}
 	return need
 }
@@ -246,7 +246,7 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	for _, e := range b.Allocator.HeldBy(ref) {
 		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && !e.IsExternal() && len(frozen) > 0 {
-			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenMessage(frozen), RequeueAfter: waitingStatusDelay}
+			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: proxystate.FrozenMessage(frozen), RequeueAfter: waitingStatusDelay}
 		}
 	}
 	return backend.Wait{}

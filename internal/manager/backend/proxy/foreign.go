@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -24,9 +24,9 @@ const newAddressPeriod = 15 * time.Minute
 // neighbors caches what the proxies report about the hosts on their subnets.
 type neighbors struct {
 	mu sync.Mutex
-	// occupied is the result of ack.HostsAndGateways.
+	// occupied is the result of proxystate.HostsAndGateways.
 	occupied []netip.Addr
-	// foreign holds the result of ack.ForeignAddresses for each proxy pool. The sets are immutable.
+	// foreign holds the result of proxystate.ForeignAddresses for each proxy pool. The sets are immutable.
 	foreign map[string]sets.Set[netip.Addr]
 }
 
@@ -35,7 +35,7 @@ func (b *Backend) syncOccupied() {
 	b.neighbors.mu.Lock()
 	defer b.neighbors.mu.Unlock()
 
-	if occupied := ack.HostsAndGateways(b.Tracker.All()); !slices.Equal(occupied, b.neighbors.occupied) {
+	if occupied := proxystate.HostsAndGateways(b.Tracker.All()); !slices.Equal(occupied, b.neighbors.occupied) {
 		b.neighbors.occupied = occupied
 		b.Allocator.SetOccupied("proxies or their gateways", ipam.Hosts{Trusted: occupied})
 	}
@@ -46,7 +46,7 @@ func (b *Backend) syncForeign(pool string) {
 	b.neighbors.mu.Lock()
 	defer b.neighbors.mu.Unlock()
 
-	foreign := ack.ForeignAddresses(b.Tracker.Pool(pool))
+	foreign := proxystate.ForeignAddresses(b.Tracker.Pool(pool))
 	for a := range foreign.SymmetricDifference(b.neighbors.foreign[pool]) {
 		for _, holder := range b.Allocator.HoldersOf(a) {
 			b.enqueue(holder.Ref)
@@ -113,10 +113,10 @@ func (b *Backend) reportReplacement(f *evaluation, s *backend.Status) {
 		for _, a := range h.Settings.Replaces {
 			replaced = append(replaced, a.String())
 		}
-		s.Degraded = diag.Problemf(clusterv1.ReasonAddressReplaced,
+		s.Degraded = diagnostic.Problemf(clusterv1.ReasonAddressReplaced,
 			"the address %s replaces %s because another host answered there; "+
 				"ask the hub administrator to remove the addresses of other hosts from the pool",
-			e.Address, diag.List(replaced, ipam.MaxReplacements))
+			e.Address, diagnostic.List(replaced, ipam.MaxReplacements))
 		if s.RequeueAfter == 0 {
 			s.RequeueAfter = remaining
 		}

@@ -11,11 +11,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/util/workqueue"
@@ -72,7 +72,7 @@ func TestForgetKeepsAdoptedAddress(t *testing.T) {
 			}).Build()
 			log := slog.New(slog.DiscardHandler)
 			alloc := allocator.New(allocator.Options{
-				Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true },
+				Logger: log, Client: hub, Reader: hub, Applied: func(string, proxystate.Version) bool { return true },
 				PoolsOf: func(string) []string { return []string{"public"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 			})
 			alloc.SetPools([]ipam.Pool{{

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 const (
@@ -22,25 +22,25 @@ const (
 )
 
 // setDirect adds the proxies' answer about direct forwarding to the status of a programmed LoadBalancer.
-func (f *evaluation) setDirect(s *backend.Status, pool []*ack.Proxy) {
+func (f *evaluation) setDirect(s *backend.Status, pool []*proxystate.Proxy) {
 	s.Direct = f.directOutcome(f.receivers(pool))
 	if s.Direct == nil && s.RequeueAfter == 0 {
 		s.RequeueAfter = probeRecheckInterval
 	}
 
 	// The result of a probe does not degrade the LoadBalancer. A Direct one that uses NAT is degraded.
-	s.Ignored = slices.DeleteFunc(slices.Clone(s.Ignored), func(p ack.Problem) bool {
+	s.Ignored = slices.DeleteFunc(slices.Clone(s.Ignored), func(p proxystate.Problem) bool {
 		return p.Reason == clusterv1.ReasonProbingDirectForwarding || p.Reason == clusterv1.ReasonDirectForwardingUnavailable ||
 			p.Reason == clusterv1.ReasonDirectForwardingBlocked
 	})
 	if f.LoadBalancer.Spec.Forwarding == clusterv1.ForwardingDirect && s.Direct != nil && !s.Direct.OK {
-		s.Degraded = &diag.Problem{Reason: s.Direct.Reason, Message: s.Direct.Message}
+		s.Degraded = &diagnostic.Problem{Reason: s.Direct.Reason, Message: s.Direct.Message}
 	}
 }
 
 // directOutcome returns whether the proxies can forward the LoadBalancer directly, or nil if one of
 // them has not decided.
-func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
+func (f *evaluation) directOutcome(proxies []*proxystate.Proxy) *backend.Outcome {
 	if slices.ContainsFunc(f.allocation.Entries, func(e ipam.Entry) bool { return e.IsHostPort() }) {
 		return &backend.Outcome{
 			Reason:  clusterv1.ReasonNotSupported,
@@ -57,7 +57,7 @@ func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
 
 	// The LoadBalancer is programmed, so the reports are about its current generation.
 	l := f.LoadBalancer
-	reports := ack.EvaluateProgrammed(l.Namespace, l.Name, ack.Vector{}, proxies)
+	reports := proxystate.EvaluateProgrammed(l.Namespace, l.Name, proxystate.Vector{}, proxies)
 	for _, p := range reports.Degraded {
 		if p.Reason == clusterv1.ReasonDirectForwardingBlocked { // No other reason may hide it from the agent.
 			return &backend.Outcome{Reason: p.Reason, Message: p.Message}
@@ -73,7 +73,7 @@ func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
 			decided = false
 		}
 	}
-	mayOmitProblem := func(p *ack.Proxy) bool {
+	mayOmitProblem := func(p *proxystate.Proxy) bool {
 		report := p.Reports[l.Namespace]
 		return p.Live && report != nil && len(report.Degraded) >= maxReportedProblems
 	}
@@ -89,15 +89,15 @@ func (f *evaluation) directOutcome(proxies []*ack.Proxy) *backend.Outcome {
 
 // receivers returns the proxies that can get the LoadBalancer's traffic. With layer 2 announcement,
 // that excludes those on other subnets.
-func (f *evaluation) receivers(pool []*ack.Proxy) []*ack.Proxy {
+func (f *evaluation) receivers(pool []*proxystate.Proxy) []*proxystate.Proxy {
 	if translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 {
 		return pool
 	}
 
-	var receivers []*ack.Proxy
+	var receivers []*proxystate.Proxy
 	for _, e := range f.allocation.Entries {
-		onSubnet := func(p *ack.Proxy) bool {
-			return slices.ContainsFunc(p.Subnets, func(s ack.Subnet) bool { return s.Prefix.Contains(e.Address) })
+		onSubnet := func(p *proxystate.Proxy) bool {
+			return slices.ContainsFunc(p.Subnets, func(s proxystate.Subnet) bool { return s.Prefix.Contains(e.Address) })
 		}
 		if !slices.ContainsFunc(pool, onSubnet) {
 			return pool

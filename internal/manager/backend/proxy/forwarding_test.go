@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -19,14 +19,14 @@ func TestDirectForwardingCondition(t *testing.T) {
 		blocked     = clusterv1.ReasonDirectForwardingBlocked
 		fine        = clusterv1.ReasonAsExpected
 	)
-	reporting := func(reasons ...string) *ack.Proxy {
+	reporting := func(reasons ...string) *proxystate.Proxy {
 		report := &v1alpha1.ProxyReport{}
 		for _, reason := range reasons {
 			report.Degraded = append(report.Degraded, v1alpha1.FrontendProblem{LoadBalancer: "web", Problem: v1alpha1.Problem{Reason: reason, Message: "cause"}})
 		}
-		return &ack.Proxy{
+		return &proxystate.Proxy{
 			Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
-			Subnets: []ack.Subnet{{Prefix: netip.MustParsePrefix("192.0.2.0/24")}},
+			Subnets: []proxystate.Subnet{{Prefix: netip.MustParsePrefix("192.0.2.0/24")}},
 			Reports: map[string]*v1alpha1.ProxyReport{"prod": report},
 		}
 	}
@@ -36,7 +36,7 @@ func TestDirectForwardingCondition(t *testing.T) {
 	full.Reports["prod"].Degraded = make([]v1alpha1.FrontendProblem, maxReportedProblems)
 
 	for name, c := range map[string]struct {
-		other            *ack.Proxy
+		other            *proxystate.Proxy
 		change           func(*evaluation)
 		reason, degraded string
 	}{
@@ -68,8 +68,8 @@ func TestDirectForwardingCondition(t *testing.T) {
 		if c.change != nil {
 			c.change(&f)
 		}
-		pool := []*ack.Proxy{reporting(), c.other}
-		f.alreadyProgrammed, f.programmed = true, ack.EvaluateProgrammed("prod", "web", ack.Vector{}, pool)
+		pool := []*proxystate.Proxy{reporting(), c.other}
+		f.alreadyProgrammed, f.programmed = true, proxystate.EvaluateProgrammed("prod", "web", proxystate.Vector{}, pool)
 
 		s := f.status()
 		f.setDirect(&s, pool)

@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // hosts caches, by proxy name, the state that determines which host addresses are published in
@@ -79,7 +79,7 @@ func (b *Backend) syncHosts() {
 // hostAddresses returns the proxy host addresses to list in the status of l. A host is added once
 // its proxy has applied l and serves as many ports as the others. It stays listed even if the proxy
 // becomes unreachable. awaited is true if another live proxy may still be added.
-func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector, proxies []*ack.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
+func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need proxystate.Vector, proxies []*proxystate.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	coverage := map[ipam.Family]*hostCoverage{}
 	for _, e := range held {
 		if !e.IsHostPort() {
@@ -124,7 +124,7 @@ type hostCoverage struct {
 // newHostCoverage determines which proxy hosts may be listed in the status of l. A host qualifies
 // if it serves every port that any other host serves. If no host qualifies, every host that serves
 // at least one port may be listed.
-func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need ack.Vector, proxies []*ack.Proxy) *hostCoverage {
+func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need proxystate.Vector, proxies []*proxystate.Proxy) *hostCoverage {
 	var ports []ipam.Port
 	for _, e := range held {
 		if e.IsHostPort() && family.Has(e.Address) {
@@ -158,8 +158,8 @@ func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.F
 	return w
 }
 
-func rejectsPort(problems []ack.Problem, port ipam.Port) bool {
-	return slices.ContainsFunc(problems, func(x ack.Problem) bool {
+func rejectsPort(problems []proxystate.Problem, port ipam.Port) bool {
+	return slices.ContainsFunc(problems, func(x proxystate.Problem) bool {
 		return x.Port == 0 || x.Port == port.Number && x.Protocol == port.Protocol
 	})
 }
@@ -183,7 +183,7 @@ func (w *hostCoverage) isPublishable(proxy string) bool { return len(w.ports[pro
 // LoadBalancer needs.
 func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
-	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.allocation.Version}
+	need := proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(l), proxystate.Addresses: f.allocation.Version}
 	onHosts := slices.ContainsFunc(f.allocation.Entries, func(e ipam.Entry) bool { return e.IsHostPort() })
 	if onHosts { // Subscribe to proxy changes before reading their state, so that none is missed.
 		need = b.joining.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()}).need
@@ -191,7 +191,7 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	proxies := f.withPublicHosts(b.Tracker.Pool(f.pool))
 	hosts, awaited := f.publicHosts(need, proxies)
 	if awaited {
-		b.joining.setResult(ref, ack.EvaluateProgrammed(ref.Namespace, ref.Name, need, proxies))
+		b.joining.setResult(ref, proxystate.EvaluateProgrammed(ref.Namespace, ref.Name, need, proxies))
 	} else {
 		b.joining.forget(ref)
 	}
@@ -200,8 +200,8 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 		return false
 	}
 	b.pending.forget(ref)
-	f.alreadyProgrammed, f.programmed = true, ack.EvaluateProgrammed(ref.Namespace, ref.Name, ack.Vector{}, proxies)
-	f.splitUnpublishedProblems(ack.Vector{}, proxies)
+	f.alreadyProgrammed, f.programmed = true, proxystate.EvaluateProgrammed(ref.Namespace, ref.Name, proxystate.Vector{}, proxies)
+	f.splitUnpublishedProblems(proxystate.Vector{}, proxies)
 	return true
 }
 
@@ -209,8 +209,8 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 // f.unpublishedProblems. These come from proxies whose host address is not listed in the
 // LoadBalancer's status. It applies only to LoadBalancers that are served solely on the proxy
 // hosts' own addresses.
-func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Proxy) {
-	published := slices.DeleteFunc(slices.Clone(proxies), func(p *ack.Proxy) bool {
+func (f *evaluation) splitUnpublishedProblems(need proxystate.Vector, proxies []*proxystate.Proxy) {
+	published := slices.DeleteFunc(slices.Clone(proxies), func(p *proxystate.Proxy) bool {
 		return !slices.ContainsFunc(f.hosts, func(h clusterv1.LoadBalancerAddress) bool {
 			return slices.ContainsFunc(p.Addresses, func(addr netip.Addr) bool { return addr.String() == h.Value })
 		})
@@ -219,9 +219,9 @@ func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Pr
 		return
 	}
 	all := f.programmed.Problems
-	f.programmed.Problems = ack.EvaluateProgrammed(f.LoadBalancer.Namespace, f.LoadBalancer.Name, need, published).Problems
-	f.unpublishedProblems = slices.DeleteFunc(slices.Clone(all), func(x ack.Problem) bool { return slices.Contains(f.programmed.Problems, x) })
-	f.anyHostServes = slices.ContainsFunc(published, func(p *ack.Proxy) bool {
+	f.programmed.Problems = proxystate.EvaluateProgrammed(f.LoadBalancer.Namespace, f.LoadBalancer.Name, need, published).Problems
+	f.unpublishedProblems = slices.DeleteFunc(slices.Clone(all), func(x proxystate.Problem) bool { return slices.Contains(f.programmed.Problems, x) })
+	f.anyHostServes = slices.ContainsFunc(published, func(p *proxystate.Proxy) bool {
 		rejected, known := p.Rejections(f.LoadBalancer.Namespace, f.LoadBalancer.Name, need)
 		return known && slices.ContainsFunc(f.allocation.Entries, func(e ipam.Entry) bool {
 			return slices.ContainsFunc(p.Addresses, ipam.FamilyOf(e.Address).Has) && !rejectsPort(rejected, e.Port)

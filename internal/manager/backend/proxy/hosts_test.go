@@ -9,12 +9,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -30,7 +30,7 @@ type fixture struct {
 	queue         workqueue.TypedRateLimitingInterface[reconcile.Request]
 	lb            *clusterv1.LoadBalancer
 	held          []ipam.Entry
-	version       ack.Version // The resource version of the Address.
+	version       proxystate.Version // The resource version of the Address.
 	reports       []any
 	reportVersion string // The resource version of the ProxyReport list.
 }
@@ -39,7 +39,7 @@ func newFixture(t *testing.T, ports ...int32) *fixture {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	alloc := allocator.New(allocator.Options{
-		Logger: log, Applied: func(string, ack.Version) bool { return true },
+		Logger: log, Applied: func(string, proxystate.Version) bool { return true },
 		PoolsOf: func(string) []string { return []string{"hosts"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
 	s := &fixture{T: t, version: 5, reportVersion: "1"}
@@ -72,7 +72,7 @@ func (s *fixture) setProxy(name, address, applied string, change func(*v1alpha1.
 	s.Helper()
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", Addresses: []string{address}}}
 	p.Status = v1alpha1.ProxyStatus{InstanceID: "b", Sequence: 1, Phase: v1alpha1.ProxyServing, ReportResourceVersion: "1", AppliedResourceVersions: v1alpha1.ResourceVersions{
-		ack.LoadBalancers: applied, ack.Addresses: applied, ack.TargetGroups: applied, ack.Classes: applied, ack.Tenants: applied,
+		proxystate.LoadBalancers: applied, proxystate.Addresses: applied, proxystate.TargetGroups: applied, proxystate.Classes: applied, proxystate.Tenants: applied,
 	}}
 	if change != nil {
 		change(p)

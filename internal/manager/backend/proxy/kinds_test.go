@@ -6,9 +6,9 @@ import (
 
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/translate"
 )
 
 func TestWatchedKindsAreTranslatedAndRequired(t *testing.T) {

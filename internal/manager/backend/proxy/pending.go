@@ -6,9 +6,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -18,7 +18,7 @@ type expectation struct {
 	generation int64
 	addresses  string // The LoadBalancer's addresses, separated by commas.
 	pool       string // The proxy pool.
-	need       ack.Vector
+	need       proxystate.Vector
 	since      time.Time
 }
 
@@ -32,7 +32,7 @@ type pending struct {
 
 type pendingEntry struct {
 	expectation
-	result ack.Programmed
+	result proxystate.Programmed
 	// reportedAt is when the WaitingForProxies status was last written.
 	reportedAt time.Time
 }
@@ -51,7 +51,7 @@ func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	if pool, ok := p.pools[r]; ok {
 		old := p.byPool[pool][r]
 		if old.uid == q.uid && old.generation == q.generation && old.addresses == q.addresses && old.pool == q.pool {
-			old.need = old.need.Max(ack.Vector{ack.Addresses: q.need[ack.Addresses]})
+			old.need = old.need.Max(proxystate.Vector{proxystate.Addresses: q.need[proxystate.Addresses]})
 			return old.expectation
 		}
 		p.drop(r)
@@ -66,7 +66,7 @@ func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 
 // setResult records the proxies' progress in applying a LoadBalancer, as seen by its latest
 // reconcile.
-func (p *pending) setResult(r ipam.Ref, a ack.Programmed) {
+func (p *pending) setResult(r ipam.Ref, a proxystate.Programmed) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pool, ok := p.pools[r]; ok {
@@ -113,12 +113,12 @@ func (p *pending) drop(r ipam.Ref) {
 
 // changed returns the LoadBalancers that are waiting for the proxies in pool and need another
 // reconcile, because the proxies' progress has changed since setResult last recorded it.
-func (p *pending) changed(pool string, proxies []*ack.Proxy) []ipam.Ref {
+func (p *pending) changed(pool string, proxies []*proxystate.Proxy) []ipam.Ref {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []ipam.Ref
 	for r, a := range p.byPool[pool] {
-		if next := ack.EvaluateProgrammed(r.Namespace, r.Name, a.need, proxies); !next.Equal(&a.result) {
+		if next := proxystate.EvaluateProgrammed(r.Namespace, r.Name, a.need, proxies); !next.Equal(&a.result) {
 			out = append(out, r)
 		}
 	}

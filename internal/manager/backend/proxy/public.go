@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // maxAddresses is the maximum length of a LoadBalancer's status.addresses.
@@ -80,7 +80,7 @@ func (f *evaluation) targetFamilies() map[string]clusterv1.IPFamily {
 
 // missingPublic returns why an allocated address has no public one, or nil. blocking is true if the
 // LoadBalancer cannot do without it.
-func (f *evaluation) missingPublic() (problem *diag.Problem, blocking bool) {
+func (f *evaluation) missingPublic() (problem *diagnostic.Problem, blocking bool) {
 	reachable := map[netip.Addr]bool{}
 	for _, e := range f.allocation.Entries {
 		if e.IsHostPort() || len(f.addressesOf(e)) > 0 {
@@ -96,17 +96,17 @@ func (f *evaluation) missingPublic() (problem *diag.Problem, blocking bool) {
 	return f.whyNotPublic(f.allocation.Entries[i]), required || len(reachable) == 0
 }
 
-func (f *evaluation) whyNotPublic(e ipam.Entry) *diag.Problem {
+func (f *evaluation) whyNotPublic(e ipam.Entry) *diagnostic.Problem {
 	if e.External == nil {
-		return diag.Problemf(clusterv1.ReasonNoPublicAddress,
+		return diagnostic.Problemf(clusterv1.ReasonNoPublicAddress,
 			"address pool %s has no public address for %s; ask the hub administrator to add it to the pool's spec.nat", e.Pool, e.Address)
 	}
 	for _, p := range f.externalPortsOf(e) {
 		if p.Reason != "" {
-			return &diag.Problem{Reason: p.Reason, Message: p.Message}
+			return &diagnostic.Problem{Reason: p.Reason, Message: p.Message}
 		}
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "waiting for the external load balancer to get an address")
+	return diagnostic.Problemf(clusterv1.ReasonPending, "waiting for the external load balancer to get an address")
 }
 
 // externalPortsOf returns the state of the LoadBalancer's ports on the external load balancer of e.
@@ -128,7 +128,7 @@ func (f *evaluation) externalPortsOf(e ipam.Entry) (out []v1alpha1.ExternalPort)
 }
 
 // externalProblems returns the ports that a published external load balancer does not forward.
-func (f *evaluation) externalProblems() (failed, waiting []ack.Problem) {
+func (f *evaluation) externalProblems() (failed, waiting []proxystate.Problem) {
 	published := map[netip.Addr]bool{}
 	for _, e := range f.allocation.Entries {
 		if e.External != nil && len(f.addressesOf(e)) > 0 {
@@ -141,7 +141,7 @@ func (f *evaluation) externalProblems() (failed, waiting []ack.Problem) {
 			continue
 		}
 		for _, p := range f.externalPortsOf(e) {
-			problem := ack.Problem{Port: p.Port, Protocol: string(p.Protocol), Reason: p.Reason, Message: p.Message}
+			problem := proxystate.Problem{Port: p.Port, Protocol: string(p.Protocol), Reason: p.Reason, Message: p.Message}
 			switch {
 			case clusterv1.IsTransient(p.Reason), p.Reason == clusterv1.ReasonWaitingForService:
 				problem.Reason = clusterv1.ReasonPending
@@ -172,7 +172,7 @@ func (f *evaluation) requirePublic(s *backend.Status) {
 
 // withPublicHosts returns the proxies with the host addresses that the LoadBalancer's clients use. It omits
 // the addresses that lack a NAT mapping.
-func (f *evaluation) withPublicHosts(proxies []*ack.Proxy) []*ack.Proxy {
+func (f *evaluation) withPublicHosts(proxies []*proxystate.Proxy) []*proxystate.Proxy {
 	byFamily := map[ipam.Family]ipam.NAT{}
 	for _, e := range f.allocation.Entries {
 		if e.IsHostPort() && f.nat[e.Pool].Translates(e.Address) {
@@ -183,7 +183,7 @@ func (f *evaluation) withPublicHosts(proxies []*ack.Proxy) []*ack.Proxy {
 		return proxies
 	}
 
-	out := make([]*ack.Proxy, 0, len(proxies))
+	out := make([]*proxystate.Proxy, 0, len(proxies))
 	for _, p := range proxies {
 		next := *p
 		next.Addresses = nil
@@ -201,7 +201,7 @@ func (f *evaluation) withPublicHosts(proxies []*ack.Proxy) []*ack.Proxy {
 }
 
 // publicHosts is like hostAddresses, but changes nothing while the pool's NAT is invalid.
-func (f *evaluation) publicHosts(need ack.Vector, proxies []*ack.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
+func (f *evaluation) publicHosts(need proxystate.Vector, proxies []*proxystate.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	for _, e := range f.allocation.Entries {
 		if e.IsHostPort() && f.nat[e.Pool].Invalid {
 			return f.shownFrom(e), false

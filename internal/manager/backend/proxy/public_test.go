@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
@@ -73,7 +73,7 @@ func TestStatusOmitsAddressesWithoutNATMapping(t *testing.T) {
 	}
 
 	f.allocation.Entries[0].Address = netip.IPv4Unspecified()
-	hosts := f.withPublicHosts([]*ack.Proxy{{Addresses: parseAddresses([]string{"10.0.0.1", "10.0.0.2", "fd00::1"})}})
+	hosts := f.withPublicHosts([]*proxystate.Proxy{{Addresses: parseAddresses([]string{"10.0.0.1", "10.0.0.2", "fd00::1"})}})
 	if want := parseAddresses([]string{"203.0.113.1", "fd00::1"}); !slices.Equal(hosts[0].Addresses, want) {
 		t.Errorf("got host addresses %v, want %v", hosts[0].Addresses, want)
 	}

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 )
 
 // evaluation holds the allocation of a LoadBalancer and the proxies' reports about it.
@@ -27,10 +27,10 @@ type evaluation struct {
 	// alreadyProgrammed is true if the proxies have already served this generation of the
 	// LoadBalancer on the same addresses.
 	alreadyProgrammed   bool
-	programmed          ack.Programmed
-	unpublishedProblems []ack.Problem // Problems reported by the proxies whose host addresses are left out of the LoadBalancer's status.
-	anyHostServes       bool          // At least one of the hosts serves a port.
-	waitingMessage      string        // The existing WaitingForProxies condition message to reuse, or empty to build a new one.
+	programmed          proxystate.Programmed
+	unpublishedProblems []proxystate.Problem // Problems reported by the proxies whose host addresses are left out of the LoadBalancer's status.
+	anyHostServes       bool                 // At least one of the hosts serves a port.
+	waitingMessage      string               // The existing WaitingForProxies condition message to reuse, or empty to build a new one.
 }
 
 func (f evaluation) status() backend.Status {
@@ -49,7 +49,7 @@ func (f evaluation) status() backend.Status {
 }
 
 // addressProblem returns why the LoadBalancer is not served on every address that it should have, or nil.
-func (f evaluation) addressProblem() *diag.Problem {
+func (f evaluation) addressProblem() *diagnostic.Problem {
 	var unpublished []clusterv1.PortStatus
 	for _, p := range translate.Ports(f.LoadBalancer) {
 		if s := f.withPortError(f.unpublishedProblems, clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}); s.Error != "" {
@@ -58,11 +58,11 @@ func (f evaluation) addressProblem() *diag.Problem {
 	}
 	switch missing, _ := f.missingFamily(); {
 	case f.allocation.Reason != "":
-		return &diag.Problem{Reason: f.allocation.Reason, Message: f.allocation.Message}
+		return &diagnostic.Problem{Reason: f.allocation.Reason, Message: f.allocation.Message}
 	case missing != "":
-		return &diag.Problem{Reason: clusterv1.ReasonFamilyNotInPool, Message: f.missingFamilyMessage(missing)}
+		return &diagnostic.Problem{Reason: clusterv1.ReasonFamilyNotInPool, Message: f.missingFamilyMessage(missing)}
 	case len(unpublished) > 0:
-		return &diag.Problem{Reason: unpublished[0].Error, Message: "the addresses of some proxy hosts are not published because those hosts cannot serve these ports: " + backend.PortErrors(unpublished)}
+		return &diagnostic.Problem{Reason: unpublished[0].Error, Message: "the addresses of some proxy hosts are not published because those hosts cannot serve these ports: " + backend.PortErrors(unpublished)}
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outco
 	case f.waitingMessage != "" && isWaitingForProxies(f):
 		return backend.Unmet(clusterv1.ReasonWaitingForProxies, f.waitingMessage)
 	case len(p.Waiting) > 0:
-		return backend.Unmet(clusterv1.ReasonWaitingForProxies, "waiting for proxies: "+ack.FormatWaiting(p.Waiting))
+		return backend.Unmet(clusterv1.ReasonWaitingForProxies, "waiting for proxies: "+proxystate.FormatWaiting(p.Waiting))
 	case len(p.Serving) == 0 && len(p.Starting) > 0:
 		return backend.Unmet(clusterv1.ReasonWaitingForProxies, fmt.Sprintf("the proxies in pool %s are starting", f.pool))
 	case len(p.Serving) == 0 && len(p.Unreachable) > 0:
@@ -124,7 +124,7 @@ func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outco
 }
 
 // withPortError returns port with its Error field set from the first problem that affects the port.
-func (f evaluation) withPortError(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
+func (f evaluation) withPortError(problems []proxystate.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
 	for _, x := range problems {
 		if x.Port == 0 || x.Port == port.Port && x.Protocol == string(port.Protocol) {
 			message := x.Message
@@ -132,7 +132,7 @@ func (f evaluation) withPortError(problems []ack.Problem, port clusterv1.PortSta
 				// Data planes do not know which setting of the Service enables the feature.
 				message = translate.WithField(f.LoadBalancer, x.Field, message)
 			}
-			port.Error, port.Message = x.Reason, diag.Sentence(message)
+			port.Error, port.Message = x.Reason, diagnostic.Sentence(message)
 			break
 		}
 	}

@@ -8,12 +8,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -34,7 +34,7 @@ func healthy(change ...func(*evaluation)) evaluation {
 		},
 		allocation: allocator.Result{Entries: []ipam.Entry{{Name: "192.0.2.7", Address: netip.MustParseAddr("192.0.2.7"), Pool: "public"}}},
 		pool:       "edge",
-		programmed: ack.Programmed{Serving: []string{"edge-1"}},
+		programmed: proxystate.Programmed{Serving: []string{"edge-1"}},
 	}
 	for _, c := range change {
 		c(&f)
@@ -42,7 +42,7 @@ func healthy(change ...func(*evaluation)) evaluation {
 	return f
 }
 
-func withProxyProblems(p ...ack.Problem) func(*evaluation) {
+func withProxyProblems(p ...proxystate.Problem) func(*evaluation) {
 	return func(f *evaluation) { f.programmed.Problems = p }
 }
 
@@ -84,7 +84,7 @@ func published(status metav1.ConditionStatus, reason string) func(*evaluation) {
 
 func TestDescribe(t *testing.T) {
 	onWait := func(f *evaluation) {
-		f.programmed = ack.Programmed{Waiting: []ack.Waiting{{Proxy: "edge-2", Reason: "has not applied the change yet"}}}
+		f.programmed = proxystate.Programmed{Waiting: []proxystate.Waiting{{Proxy: "edge-2", Reason: "has not applied the change yet"}}}
 	}
 	for name, c := range map[string]struct {
 		evaluation evaluation
@@ -92,19 +92,19 @@ func TestDescribe(t *testing.T) {
 	}{
 		"healthy":                               {healthy(), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
 		"waiting":                               {healthy(onWait), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"starting":                              {healthy(func(f *evaluation) { f.programmed = ack.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"all proxies unreachable":               {healthy(func(f *evaluation) { f.programmed = ack.Programmed{Unreachable: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
+		"starting":                              {healthy(func(f *evaluation) { f.programmed = proxystate.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
+		"all proxies unreachable":               {healthy(func(f *evaluation) { f.programmed = proxystate.Programmed{Unreachable: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
 		"no address":                            {healthy(poolExhausted), "Accepted=True/Accepted AddressAllocated=False/PoolExhausted Programmed=False/Pending Ready=False/PoolExhausted Degraded=False/AsExpected"},
 		"LoadBalancer rejected":                 {healthy(poolExhausted, problem(0, lb.Rejected, clusterv1.ReasonClassNotFound)), "Accepted=False/ClassNotFound AddressAllocated=False/Pending Programmed=False/Pending Ready=False/ClassNotFound Degraded=False/AsExpected TCP/80=ClassNotFound TCP/443=ClassNotFound"},
 		"every port rejected":                   {healthy(poolExhausted, problem(80, lb.Rejected, "NotSupported"), problem(443, lb.Rejected, "NotSupported")), "Accepted=False/NotSupported AddressAllocated=False/Pending Programmed=False/Pending Ready=False/NotSupported Degraded=False/AsExpected TCP/80=NotSupported TCP/443=NotSupported"},
 		"one port rejected":                     {healthy(problem(80, lb.Rejected, "NotSupported")), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/80=NotSupported"},
-		"one not bound":                         {healthy(withProxyProblems(ack.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/80=PortNotPermitted"},
-		"none bound":                            {healthy(withProxyProblems(ack.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
-		"all ports fail after being programmed": {healthy(withProxyProblems(ack.Problem{Reason: "PortInUse"}), func(f *evaluation) { f.alreadyProgrammed = true }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
-		"stays programmed without proxies":      {healthy(func(f *evaluation) { f.alreadyProgrammed, f.programmed = true, ack.Programmed{} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"one not bound":                         {healthy(withProxyProblems(proxystate.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/80=PortNotPermitted"},
+		"none bound":                            {healthy(withProxyProblems(proxystate.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
+		"all ports fail after being programmed": {healthy(withProxyProblems(proxystate.Problem{Reason: "PortInUse"}), func(f *evaluation) { f.alreadyProgrammed = true }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
+		"stays programmed without proxies":      {healthy(func(f *evaluation) { f.alreadyProgrammed, f.programmed = true, proxystate.Programmed{} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
 		"suspended keeps its address":           {healthy(problem(0, lb.Rejected, clusterv1.ReasonSuspended)), "Accepted=False/Suspended AddressAllocated=True/AddressAllocated Programmed=False/Pending Ready=False/Suspended Degraded=False/AsExpected TCP/80=Suspended TCP/443=Suspended"},
 		"setting ignored by a proxy": {healthy(func(f *evaluation) {
-			f.programmed.Degraded = []ack.Problem{{Field: "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP"}}
+			f.programmed.Degraded = []proxystate.Problem{{Field: "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP"}}
 		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
 		"setting ignored by validation": {healthy(problem(0, lb.Degraded, "NotSupported")), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
 		"no targets":                    {healthy(func(f *evaluation) { f.Groups = nil }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NoTargets"},
@@ -112,7 +112,7 @@ func TestDescribe(t *testing.T) {
 		"one port in use":               {healthy(withAllocatedPorts(80)), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/443=PortInUse"},
 		"every port in use":             {healthy(withAllocatedPorts()), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
 		"no target allowed": {healthy(func(f *evaluation) {
-			f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target is allowed"}
+			f.Unusable = &diagnostic.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target is allowed"}
 		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
 		"a required family is missing": {healthy(func(f *evaluation) {
 			f.allocation.MissingFamily, f.allocation.Reason, f.allocation.Message = true, clusterv1.ReasonFamilyNotInPool, "The pool has none: extend it."
@@ -162,9 +162,9 @@ func TestDescribe(t *testing.T) {
 func TestWaitingMessageIsRateLimited(t *testing.T) {
 	waiting := func(names ...string) evaluation {
 		return healthy(func(f *evaluation) {
-			f.programmed = ack.Programmed{}
+			f.programmed = proxystate.Programmed{}
 			for _, n := range names {
-				f.programmed.Waiting = append(f.programmed.Waiting, ack.Waiting{Proxy: n, Reason: "has not applied the change yet"})
+				f.programmed.Waiting = append(f.programmed.Waiting, proxystate.Waiting{Proxy: n, Reason: "has not applied the change yet"})
 			}
 		})
 	}
@@ -183,7 +183,7 @@ func TestWaitingMessageIsRateLimited(t *testing.T) {
 	if s := describe(next); equality.Semantic.DeepEqual(s, f.LoadBalancer.Status) {
 		t.Error("status did not change after the rate limit ended")
 	}
-	next.waitingMessage, next.programmed = currentWaitingMessage(f.LoadBalancer), ack.Programmed{Serving: []string{"edge-1", "edge-2"}}
+	next.waitingMessage, next.programmed = currentWaitingMessage(f.LoadBalancer), proxystate.Programmed{Serving: []string{"edge-1", "edge-2"}}
 	next.LoadBalancer.Status = describe(next)
 	if !meta.IsStatusConditionTrue(next.LoadBalancer.Status.Conditions, clusterv1.ConditionProgrammed) {
 		t.Errorf("got conditions %+v, want Programmed", next.LoadBalancer.Status.Conditions)
@@ -212,34 +212,34 @@ func TestPendingStatusDelay(t *testing.T) {
 
 func TestPendingKeepsVersionsAndDetectsChanges(t *testing.T) {
 	p, r := newPending(), ipam.Ref{Namespace: "prod", Name: "web"}
-	q := expectation{uid: "u", generation: 1, addresses: "192.0.2.7", pool: "edge", need: ack.Vector{ack.TargetGroups: 5}}
+	q := expectation{uid: "u", generation: 1, addresses: "192.0.2.7", pool: "edge", need: proxystate.Vector{proxystate.TargetGroups: 5}}
 	p.expect(r, q)
 	later := q
-	later.need = ack.Vector{ack.TargetGroups: 9}
-	if got := p.expect(r, later); got.need[ack.TargetGroups] != 5 {
-		t.Errorf("got TargetGroup version %d, want the original 5", got.need[ack.TargetGroups])
+	later.need = proxystate.Vector{proxystate.TargetGroups: 9}
+	if got := p.expect(r, later); got.need[proxystate.TargetGroups] != 5 {
+		t.Errorf("got TargetGroup version %d, want the original 5", got.need[proxystate.TargetGroups])
 	}
-	later.need[ack.Addresses] = 7
-	if got := p.expect(r, later); got.need[ack.Addresses] != 7 {
-		t.Errorf("got Address version %d, want 7", got.need[ack.Addresses])
+	later.need[proxystate.Addresses] = 7
+	if got := p.expect(r, later); got.need[proxystate.Addresses] != 7 {
+		t.Errorf("got Address version %d, want 7", got.need[proxystate.Addresses])
 	}
-	later.need[ack.Addresses], q = 0, expectation{uid: "u2", generation: 1, addresses: "192.0.2.7", pool: "edge", need: q.need}
+	later.need[proxystate.Addresses], q = 0, expectation{uid: "u2", generation: 1, addresses: "192.0.2.7", pool: "edge", need: q.need}
 	p.expect(r, q)
 	later.uid = "u2"
-	proxy := &ack.Proxy{Name: "edge-1", Pool: "edge", Live: true, Renewed: true, Reported: true, ReportsCurrent: true}
-	proxies := []*ack.Proxy{proxy}
-	p.setResult(r, ack.EvaluateProgrammed(r.Namespace, r.Name, q.need, proxies))
+	proxy := &proxystate.Proxy{Name: "edge-1", Pool: "edge", Live: true, Renewed: true, Reported: true, ReportsCurrent: true}
+	proxies := []*proxystate.Proxy{proxy}
+	p.setResult(r, proxystate.EvaluateProgrammed(r.Namespace, r.Name, q.need, proxies))
 	if got := p.changed("edge", proxies); len(got) != 0 {
 		t.Errorf("got changed LoadBalancers %v, want none", got)
 	}
 	applied := *proxy
-	applied.Applied = ack.Vector{ack.TargetGroups: 5}
-	if got := p.changed("edge", []*ack.Proxy{&applied}); len(got) != 1 {
+	applied.Applied = proxystate.Vector{proxystate.TargetGroups: 5}
+	if got := p.changed("edge", []*proxystate.Proxy{&applied}); len(got) != 1 {
 		t.Errorf("got changed LoadBalancers %v, want one", got)
 	}
 	later.generation = 2
-	if got := p.expect(r, later); got.need[ack.TargetGroups] != 9 {
-		t.Errorf("new generation: got TargetGroup version %d, want 9", got.need[ack.TargetGroups])
+	if got := p.expect(r, later); got.need[proxystate.TargetGroups] != 9 {
+		t.Errorf("new generation: got TargetGroup version %d, want 9", got.need[proxystate.TargetGroups])
 	}
 	p.forget(r)
 	if p.count() != 0 {
@@ -251,7 +251,7 @@ func TestTrafficFailureIsDescribedInTheTenantsTerms(t *testing.T) {
 	empty := func(f *evaluation) { f.Empty = true }
 	reported := func(reason string) func(*evaluation) {
 		return func(f *evaluation) {
-			f.programmed.Degraded = []ack.Problem{{Reason: clusterv1.ReasonNotSupported}, {Reason: reason, Message: "proxy edge-1 fails"}}
+			f.programmed.Degraded = []proxystate.Problem{{Reason: clusterv1.ReasonNotSupported}, {Reason: reason, Message: "proxy edge-1 fails"}}
 		}
 	}
 	for _, c := range []struct {
@@ -261,7 +261,7 @@ func TestTrafficFailureIsDescribedInTheTenantsTerms(t *testing.T) {
 	}{
 		{"nodes", empty, "NoTargets", "node.kubernetes.io/exclude-from-external-load-balancers"},
 		{healthy().LoadBalancer.Name, empty, "NoTargets", "no ready Pod"},
-		{"nodes", func(f *evaluation) { f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
+		{"nodes", func(f *evaluation) { f.Unusable = &diagnostic.Problem{Reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
 		{"nodes", reported("NoHealthyTargets"), "NoHealthyTargets", "kube-proxy"},
 		{"nodes", reported("TargetsUnreachable"), "TargetsUnreachable", "targetPort"},
 		{"web", reported("BackendFailing"), "BackendFailing", "NetworkPolicy"},

@@ -6,17 +6,17 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
 // targetObserver derives the state of a LoadBalancer's targets from the proxies' reports.
 type targetObserver struct {
 	pool       string
-	all        []*ack.Proxy
-	proxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
+	all        []*proxystate.Proxy
+	proxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error)
 }
 
 // Targets implements backend.Backend.
@@ -36,16 +36,16 @@ func (p *targetObserver) paused() string {
 	if p.pool == "" {
 		return "" // The LoadBalancer has no proxy pool.
 	}
-	if frozen := slices.DeleteFunc(slices.Clone(p.all), func(x *ack.Proxy) bool { return x.OutOfService || !x.Frozen() }); len(frozen) > 0 {
-		return ack.FrozenMessage(frozen)
+	if frozen := slices.DeleteFunc(slices.Clone(p.all), func(x *proxystate.Proxy) bool { return x.OutOfService || !x.Frozen() }); len(frozen) > 0 {
+		return proxystate.FrozenMessage(frozen)
 	}
 	return ""
 }
 
 func (p *targetObserver) cleanupBlocked() string {
-	switch t := ack.FindBlockers(p.all); {
+	switch t := proxystate.FindBlockers(p.all); {
 	case len(t.Frozen) > 0:
-		return ack.FrozenMessage(t.Frozen)
+		return proxystate.FrozenMessage(t.Frozen)
 	case len(t.Unverified) > 0:
 		// Until the proxy renews its Lease, its status may come from a backup and hide open
 		// connections. Wait for the Lease to be renewed or to expire.
@@ -54,16 +54,16 @@ func (p *targetObserver) cleanupBlocked() string {
 	return ""
 }
 
-func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	relevant, err := p.proxiesFor(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	seen := (&machines.Group{Object: g, Proxies: relevant, Since: func(t *v1alpha1.Target) ack.Version { return entryOf(t).Version }}).Observe
-	if p.pool == "" || slices.ContainsFunc(relevant, func(x *ack.Proxy) bool { return x.Pool == p.pool }) {
+	seen := (&machines.Group{Object: g, Proxies: relevant, Since: func(t *v1alpha1.Target) proxystate.Version { return entryOf(t).Version }}).Observe
+	if p.pool == "" || slices.ContainsFunc(relevant, func(x *proxystate.Proxy) bool { return x.Pool == p.pool }) {
 		return seen, nil
 	}
-	return func(at int) lifecycle.TargetObservation {
+	return func(at int) targetstate.TargetObservation {
 		s := seen(at)
 		if s.Drained { // The target only looks drained, because no proxy is there to report its connections.
 			s.Drained, s.Observer, s.WaitReason = false, "pool "+p.pool, "no proxy is registered with this hub; if the hub was replaced, proxies of the old hub may still send traffic to the target"

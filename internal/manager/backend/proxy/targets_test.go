@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -20,15 +20,15 @@ func TestEmptyProxyPoolDoesNotConfirmDrain(t *testing.T) {
 			{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}, {Name: "b", UID: "b", Addresses: []string{"10.0.0.2"}},
 		}},
 	}
-	out, other := &ack.Proxy{Name: "edge-1", Pool: "edge", OutOfService: true}, &ack.Proxy{Name: "core-1", Pool: "core", OutOfService: true}
+	out, other := &proxystate.Proxy{Name: "edge-1", Pool: "edge", OutOfService: true}, &proxystate.Proxy{Name: "core-1", Pool: "core", OutOfService: true}
 	for name, c := range map[string]struct {
 		pool string
-		has  []*ack.Proxy
+		has  []*proxystate.Proxy
 		gone bool
 	}{
-		"none": {"edge", nil, false}, "proxy in another pool": {"edge", []*ack.Proxy{other}, false}, "fenced proxy": {"edge", []*ack.Proxy{out}, true}, "unknown pool": {"", nil, true},
+		"none": {"edge", nil, false}, "proxy in another pool": {"edge", []*proxystate.Proxy{other}, false}, "fenced proxy": {"edge", []*proxystate.Proxy{out}, true}, "unknown pool": {"", nil, true},
 	} {
-		p := &targetObserver{pool: c.pool, proxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return c.has, nil }}
+		p := &targetObserver{pool: c.pool, proxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error) { return c.has, nil }}
 		observe, err := p.Observe(t.Context(), g, func(*v1alpha1.Target) *backend.TargetEntry { return &backend.TargetEntry{} })
 		if err != nil {
 			t.Fatal(err)

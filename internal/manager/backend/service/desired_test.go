@@ -10,8 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -128,7 +128,7 @@ func TestSpecFieldsAreCopiedToService(t *testing.T) {
 
 // endpointsOf formats the EndpointSlices of a dual-stack Service. Each address is followed by three
 // digits for its ready, serving and terminating conditions.
-func endpointsOf(w Desired) (string, *diag.Problem) {
+func endpointsOf(w Desired) (string, *diagnostic.Problem) {
 	s := w.applyTo(&corev1.Service{})
 	s.UID, s.Spec.IPFamilies = "s-1", []corev1.IPFamily{"IPv4", "IPv6"}
 	built, problem := w.slices(s)

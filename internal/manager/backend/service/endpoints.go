@@ -7,9 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,7 +19,7 @@ import (
 // slices returns the desired EndpointSlices of s, one per TargetGroup and IP family with endpoints,
 // and any problem with the targets. A group has at most 100 targets and targets never move between
 // groups, so an endpoint stays in its slice.
-func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, problem *diag.Problem) {
+func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, problem *diagnostic.Problem) {
 	groups := slices.Clone(w.Groups)
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
 	targets := map[discoveryv1.AddressType][]lb.Target{}
@@ -29,7 +29,7 @@ func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, p
 		targets[discoveryv1.AddressTypeIPv4] = append(targets[discoveryv1.AddressTypeIPv4], e.IPv4...)
 		targets[discoveryv1.AddressTypeIPv6] = append(targets[discoveryv1.AddressTypeIPv6], e.IPv6...)
 		if len(e.Problems) > 0 && problem == nil {
-			problem = &diag.Problem{Reason: e.Problems[0].Reason, Message: translate.WithGroup(w.LoadBalancer, &groups[i], e.Problems[0].Message)}
+			problem = &diagnostic.Problem{Reason: e.Problems[0].Reason, Message: translate.WithGroup(w.LoadBalancer, &groups[i], e.Problems[0].Message)}
 			fix = problem.Message // This problem may explain why no target is active.
 		}
 	}
@@ -38,7 +38,7 @@ func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, p
 		built, active := w.slicesForFamily(s, kind, targets[kind])
 		out = append(out, built...)
 		if !active {
-			problem = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target accepts new %s connections: %s", family, fix)
+			problem = diagnostic.Problemf(clusterv1.ReasonNoActiveTargets, "no target accepts new %s connections: %s", family, fix)
 		}
 	}
 	return out, problem

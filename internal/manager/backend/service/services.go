@@ -9,12 +9,12 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -93,7 +93,7 @@ func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState,
 	}
 	before := have
 	have, blocked, err := s.ensureService(ctx, ref, w, have)
-	if err == nil && blocked != nil && before != nil && isOwnedBy(before, ref.Name) && policy.NarrowsSources(before.Spec.LoadBalancerSourceRanges, w.LoadBalancer.Spec.SourceRanges) {
+	if err == nil && blocked != nil && before != nil && isOwnedBy(before, ref.Name) && tenancy.NarrowsSources(before.Spec.LoadBalancerSourceRanges, w.LoadBalancer.Spec.SourceRanges) {
 		err = s.prune(ctx, before, nil) // The Service still admits clients that are now excluded.
 	}
 	if err != nil || blocked != nil {
@@ -107,7 +107,7 @@ func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState,
 	out := stateOf(have)
 	out.Degraded = problem
 	if missed := firstUnassigned(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && problem == nil {
-		out.Degraded = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "address %s was requested, but the hub's load balancer controller assigned a different one; remove the requested address", missed)
+		out.Degraded = diagnostic.Problemf(clusterv1.ReasonAddressNotRequestable, "address %s was requested, but the hub's load balancer controller assigned a different one; remove the requested address", missed)
 	}
 	if len(out.Addresses) == 0 {
 		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("the backing Service %s/%s in the hub has no address yet; if this persists, ask the hub administrator to check its events", have.Namespace, have.Name)

@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -61,7 +61,7 @@ func (e *targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: e.next}
 }
 
-func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	if !e.read {
 		var err error
 		if e.slices, err = e.list(ctx); err != nil {
@@ -69,7 +69,7 @@ func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, e
 		}
 		e.read = true
 	}
-	out := make([]lifecycle.TargetObservation, len(g.Spec.Targets))
+	out := make([]targetstate.TargetObservation, len(g.Spec.Targets))
 	for at := range g.Spec.Targets {
 		t := &g.Spec.Targets[at]
 		entry := entryOf(t)
@@ -79,11 +79,11 @@ func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, e
 			out[at] = e.observeServing(g, t)
 		}
 	}
-	return func(at int) lifecycle.TargetObservation { return out[at] }, nil
+	return func(at int) targetstate.TargetObservation { return out[at] }, nil
 }
 
-func (e *targetObserver) observeDraining(t *v1alpha1.Target, entry *backend.TargetEntry) lifecycle.TargetObservation {
-	s := lifecycle.TargetObservation{Observer: "Service " + e.service}
+func (e *targetObserver) observeDraining(t *v1alpha1.Target, entry *backend.TargetEntry) targetstate.TargetObservation {
+	s := targetstate.TargetObservation{Observer: "Service " + e.service}
 	_, ready := e.find(t, func(*discoveryv1.EndpointSlice) bool { return true })
 	if ready != "" {
 		entry.IdleSince = time.Time{}
@@ -108,8 +108,8 @@ func (e *targetObserver) observeDraining(t *v1alpha1.Target, entry *backend.Targ
 
 // observeServing reports a target as healthy if it is ready in one of the LoadBalancer's own
 // EndpointSlices.
-func (e *targetObserver) observeServing(g *v1alpha1.TargetGroup, t *v1alpha1.Target) lifecycle.TargetObservation {
-	s := lifecycle.TargetObservation{Observer: "Service " + e.service, Live: 1}
+func (e *targetObserver) observeServing(g *v1alpha1.TargetGroup, t *v1alpha1.Target) targetstate.TargetObservation {
+	s := targetstate.TargetObservation{Observer: "Service " + e.service, Live: 1}
 	listed, ready := e.find(t, func(s *discoveryv1.EndpointSlice) bool { return LoadBalancerOf(s) == e.loadBalancer.Name })
 	switch {
 	case ready != "":
@@ -117,7 +117,7 @@ func (e *targetObserver) observeServing(g *v1alpha1.TargetGroup, t *v1alpha1.Tar
 		return s
 	case listed == "":
 		s.UnhealthyReason = "no EndpointSlice lists the target; only targets with an IP address are supported"
-	case t.Ready != nil && !*t.Ready && g.Labels[v1alpha1.LabelGeneratedFrom] == string(lifecycle.Nodes):
+	case t.Ready != nil && !*t.Ready && g.Labels[v1alpha1.LabelGeneratedFrom] == string(targetstate.Nodes):
 		s.UnhealthyReason = "the Node is not ready"
 	case t.Ready != nil && !*t.Ready:
 		s.UnhealthyReason = "the Machine is not ready; see the conditions APIServerPodHealthy and NodeReady"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -19,7 +19,7 @@ import (
 func classifyError(err error, action string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		if apierrors.IsForbidden(err) {
-			err = fmt.Errorf("%w; if a permission is missing, ask the hub administrator to %s", err, diag.GrantPermissions("service-backend"))
+			err = fmt.Errorf("%w; if a permission is missing, ask the hub administrator to %s", err, diagnostic.GrantPermissions("service-backend"))
 		}
 		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", action, o.GetNamespace(), o.GetName(), err)}, nil
 	}

@@ -8,11 +8,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -83,7 +83,7 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 		return reconcile.Result{}, nil // The update triggers another reconcile.
 	}
 	recorded := allocator.MissingHolders(a)
-	next, expired := ack.EvaluateMissing(recorded, holders, r.Now())
+	next, expired := proxystate.EvaluateMissing(recorded, holders, r.Now())
 	if expired {
 		if paused, err := r.isReleasePaused(ctx, a); err != nil || paused {
 			return reconcile.Result{RequeueAfter: orphanCheckInterval}, err
@@ -113,7 +113,7 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 		if r.Events != nil {
 			r.Events.Event(a, "Warning", v1alpha1.ReasonHolderMissing, fmt.Sprintf(
 				"The LoadBalancers that hold this address are missing: %s. The address is retained until %s. Recreate them, or set the annotation %s to an earlier time to release it sooner.",
-				diag.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationRetainUntil))
+				diagnostic.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationRetainUntil))
 		}
 	}
 	return reconcile.Result{RequeueAfter: min(orphanCheckInterval, max(next.Until.Sub(r.Now()), time.Second))}, nil

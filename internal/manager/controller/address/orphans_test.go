@@ -7,11 +7,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
@@ -26,7 +26,7 @@ type fixture struct {
 	*testing.T
 	*Reconciler
 	hub       client.Client
-	outOfSync *ack.Blockers
+	outOfSync *proxystate.Blockers
 }
 
 const testAddress = "192.0.2.1"
@@ -48,11 +48,11 @@ func newFixture(t *testing.T, tenant *v1alpha1.Tenant, address *v1alpha1.Address
 	byNamespace := func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithRESTMapper(providerMapper()).
 		WithStatusSubresource(tenant, &v1alpha1.AddressPool{}).WithIndex(tenant, kube.TenantByNamespace, byNamespace).WithObjects(tenant, address).Build()
-	s := &fixture{T: t, hub: hub, outOfSync: &ack.Blockers{}}
+	s := &fixture{T: t, hub: hub, outOfSync: &proxystate.Blockers{}}
 	log := slog.New(slog.DiscardHandler)
 	alloc := allocator.New(allocator.Options{
-		Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true },
-		OutOfSync: func() *ack.Blockers { return s.outOfSync }, PoolsOf: poolsOf,
+		Logger: log, Client: hub, Reader: hub, Applied: func(string, proxystate.Version) bool { return true },
+		OutOfSync: func() *proxystate.Blockers { return s.outOfSync }, PoolsOf: poolsOf,
 		Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
 	s.Reconciler = New(Options{
@@ -101,7 +101,7 @@ func (s *fixture) queue() workqueue.TypedRateLimitingInterface[reconcile.Request
 func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	gone := metav1.Now()
 	s := newFixture(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
-	s.outOfSync = &ack.Blockers{Frozen: []*ack.Proxy{{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored}}}
+	s.outOfSync = &proxystate.Blockers{Frozen: []*proxystate.Proxy{{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored}}}
 	for range 2 {
 		if a := s.reconcileOnce(); a.Spec.Phase != v1alpha1.AddressAllocated || !allocator.IsOrphaned(a) {
 			t.Fatalf("%+v", a)
@@ -111,8 +111,8 @@ func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	if s.proxiesChanged(proxytracker.Change{}); queue.Len() != 0 {
 		t.Error("Address was enqueued while its pool is still frozen")
 	}
-	other := ack.Proxy{Name: "q", Pool: "core", HubChanged: v1alpha1.ReasonHubRestored}
-	s.outOfSync = &ack.Blockers{Frozen: []*ack.Proxy{&other}}
+	other := proxystate.Proxy{Name: "q", Pool: "core", HubChanged: v1alpha1.ReasonHubRestored}
+	s.outOfSync = &proxystate.Blockers{Frozen: []*proxystate.Proxy{&other}}
 	if s.proxiesChanged(proxytracker.Change{}); queue.Len() != 1 {
 		t.Error("Address was not enqueued when the freeze ended")
 	}

@@ -10,12 +10,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -79,7 +79,7 @@ func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 			waiting, err := r.pendingProxies(context.Background(), a)
 			recorded := r.Allocator.BlockingProxies(ipam.Scope{Name: a.Object.Name})
 			// On error, enqueue the Address too, so that Reconcile repeats the check and logs any failure.
-			if err != nil || len(waiting) == 0 || !slices.Equal(recorded, ack.UnreachableNames(waiting)) {
+			if err != nil || len(waiting) == 0 || !slices.Equal(recorded, proxystate.UnreachableNames(waiting)) {
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
@@ -129,10 +129,10 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	r.reportBlocked(a.Object, ack.UnreachableNames(waiting))
+	r.reportBlocked(a.Object, proxystate.UnreachableNames(waiting))
 	if len(waiting) > 0 {
 		r.forget(a.Object.UID)
-		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", ack.FormatWaiting(waiting))
+		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", proxystate.FormatWaiting(waiting))
 		return reconcile.Result{}, nil
 	}
 	if paused, err := r.isReleasePaused(ctx, a.Object); err != nil || paused {
@@ -169,7 +169,7 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 func (r *Reconciler) reportBlocked(a *v1alpha1.Address, proxies []string) {
 	changed := r.Allocator.SetBlockingProxies(a.Name, proxies)
 	if changed && len(proxies) > 0 && r.Events != nil {
-		r.Events.Event(a, "Warning", clusterv1.ReasonReleaseBlocked, diag.Sentence(diag.UnreachableProxies(proxies...)))
+		r.Events.Event(a, "Warning", clusterv1.ReasonReleaseBlocked, diagnostic.Sentence(diagnostic.UnreachableProxies(proxies...)))
 	}
 }
 
@@ -227,17 +227,17 @@ func (r *Reconciler) remainingQuarantine(ctx context.Context, a *v1alpha1.Addres
 	return pool.Spec.Quarantine.Duration - r.Now().Sub(since), nil
 }
 
-func (r *Reconciler) pendingProxies(ctx context.Context, a allocator.Address) ([]ack.Waiting, error) {
+func (r *Reconciler) pendingProxies(ctx context.Context, a allocator.Address) ([]proxystate.Waiting, error) {
 	return PendingProxies(ctx, r.Client, r.Tracker, a)
 }
 
 // PendingProxies returns the proxies that have not confirmed the release of an Address.
-func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracker, a allocator.Address) ([]ack.Waiting, error) {
+func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracker, a allocator.Address) ([]proxystate.Waiting, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := c.Get(ctx, types.NamespacedName{Name: a.Object.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {
 		return nil, fmt.Errorf("reading address pool %s: %w", a.Object.Spec.Pool, err)
 	}
-	release := ack.Release{
+	release := proxystate.Release{
 		Name: a.Object.Name, UID: string(a.Object.UID), Version: a.Version,
 		IgnoreUnreachable: pool.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease,
 	}
@@ -254,5 +254,5 @@ func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracke
 			return nil, fmt.Errorf("reading namespace %s: %w", h.Namespace, err)
 		}
 	}
-	return ack.PendingRelease(release, f.Pool(a.Object.Spec.ProxyPool)), nil
+	return proxystate.PendingRelease(release, f.Pool(a.Object.Spec.ProxyPool)), nil
 }

@@ -7,9 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -18,15 +18,15 @@ type problems struct {
 	// conflicts lists the addresses that different proxies serve for different LoadBalancers.
 	conflicts []allocator.ClaimConflict
 	// frozen lists the proxies that may serve addresses of which the restored hub has no record.
-	frozen []*ack.Proxy
+	frozen []*proxystate.Proxy
 	// blocked lists the unreachable proxies that prevent an address from being released.
 	blocked []string
 	// orphaned lists the addresses whose LoadBalancers are missing.
 	orphaned []allocator.Address
 	// claims is the most severe problem of the pool's IPAddressClaims.
-	claims diag.Problem
+	claims diagnostic.Problem
 	// external is a problem of one of the pool's external load balancers.
-	external diag.Problem
+	external diagnostic.Problem
 }
 
 func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) (problems, error) {
@@ -51,14 +51,14 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 	case len(t.conflicts) > 0:
 		c.Reason, c.Message = v1alpha1.ReasonAddressClaimConflict, conflictsMessage(t.conflicts)
 	case len(t.frozen) > 0:
-		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenMessage(t.frozen)
+		c.Reason, c.Message = t.frozen[0].HubChanged, proxystate.FrozenMessage(t.frozen)
 	case leaseProblem(p.Status.Leases) != "":
 		c.Reason, c.Message = v1alpha1.ReasonDHCPFailed, leaseProblem(p.Status.Leases)
 	case t.claims.Reason != "":
 		c.Reason, c.Message = t.claims.Reason, t.claims.Message
 	case len(t.blocked) > 0:
 		c.Reason = clusterv1.ReasonReleaseBlocked
-		c.Message = ack.ReleaseBlockedMessage(t.blocked...)
+		c.Message = proxystate.ReleaseBlockedMessage(t.blocked...)
 	case p.Spec.Restoring:
 		c.Reason = v1alpha1.ReasonRestoring
 		c.Message = "During a migration or hub restore, the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
@@ -75,16 +75,16 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 func conflictsMessage(conflicts []allocator.ClaimConflict) string {
 	var names []string
 	for _, d := range conflicts {
-		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diag.List(d.Proxies, 3)))
+		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diagnostic.List(d.Proxies, 3)))
 	}
-	return fmt.Sprintf("Proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diag.List(names, 3))
+	return fmt.Sprintf("Proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diagnostic.List(names, 3))
 }
 
 func orphanedMessage(orphaned []allocator.Address) string {
 	var names []string
 	for _, a := range orphaned {
-		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.MissingHolders(a.Object).Holders, 3)))
+		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diagnostic.List(allocator.MissingHolders(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers to keep their Addresses. To release an Address sooner, set an earlier time in its annotation %s.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
+	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers to keep their Addresses. To release an Address sooner, set an earlier time in its annotation %s.", diagnostic.List(names, 3), v1alpha1.AnnotationRetainUntil)
 }

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
 // ipamFamilies returns the IP families that a pool gets from an IPAM provider, IPv4 first.
@@ -26,7 +26,9 @@ func ipamFamilies(source *v1alpha1.IPAMSource) []ipam.Family {
 
 // claimProblem returns the most severe problem of a pool's IPAddressClaims. Its reason is empty if
 // there is none.
-func claimProblem(s ipam.SupplyStatus) diag.Problem { return cmp.Or(s.Unprotected, s.IPv4, s.IPv6) }
+func claimProblem(s ipam.SupplyStatus) diagnostic.Problem {
+	return cmp.Or(s.Unprotected, s.IPv4, s.IPv6)
+}
 
 // claimsRemainMessage explains why a pool without allocations cannot be deleted yet.
 func claimsRemainMessage(s ipam.SupplyStatus) string {

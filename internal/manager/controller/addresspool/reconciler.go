@@ -13,15 +13,15 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/controller/address"
 	"fairlead.dev/fairlead/internal/manager/controller/externallb"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -173,7 +173,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	if p.DeletionTimestamp != nil && counts.Allocated == 0 && len(t.blocked) > 0 {
-		blockedMessage = ack.ReleaseBlockedMessage(t.blocked...)
+		blockedMessage = proxystate.ReleaseBlockedMessage(t.blocked...)
 	}
 	t.claims = claimProblem(supply)
 	next := p.DeepCopy()
@@ -217,7 +217,7 @@ func (r *Reconciler) leftoversMessage(ctx context.Context, p *v1alpha1.AddressPo
 	}
 	r.Changed(p.Name)
 	return fmt.Sprintf("Deletion is waiting for Services in %s: %s. If this persists, check their finalizers and events.",
-		v1alpha1.SystemNamespace, diag.List(services, 3)), nil
+		v1alpha1.SystemNamespace, diagnostic.List(services, 3)), nil
 }
 
 func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus) metav1.Condition {
@@ -228,7 +228,7 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus
 	case why != "" && why == unusable(p):
 		c.Reason, c.Message = v1alpha1.ReasonDHCPFailed, leaseProblem(p.Status.Leases)
 	case why != "":
-		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
+		c.Reason, c.Message = clusterv1.ReasonNotSupported, diagnostic.Capitalize(why)
 	case supply.Unavailable.Reason != "":
 		c.Reason, c.Message = supply.Unavailable.Reason, supply.Unavailable.Message
 	case counts.NoHosts:
@@ -255,12 +255,12 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus
 func occupiedMessage(counts ipam.Counts) string {
 	return fmt.Sprintf("The pool skips %d of its addresses, which belong to %s. "+
 		"Remove them from spec.ranges or, if a Tenant lists Nodes that do not exist, from its spec.targetCIDRs.",
-		counts.Occupied, diag.List(counts.Occupants, 10))
+		counts.Occupied, diagnostic.List(counts.Occupants, 10))
 }
 
 func overLimitMessage(occupants []string) string {
 	return fmt.Sprintf("The pool can allocate some addresses of %s, because they exceed spec.maxPerTenant or the Tenant's "+
-		"spec.quota.addresses. If these Nodes exist, remove their addresses from spec.ranges.", diag.List(occupants, 10))
+		"spec.quota.addresses. If these Nodes exist, remove their addresses from spec.ranges.", diagnostic.List(occupants, 10))
 }
 
 // outOfRangeMessage describes the allocations whose address or port was removed from the pool.
@@ -273,19 +273,19 @@ func outOfRangeMessage(n int64) string {
 
 // blockingProxies returns the unreachable proxies that prevent an address from returning to pool p,
 // sorted by name.
-func (r *Reconciler) blockingProxies(ctx context.Context, p *v1alpha1.AddressPool) ([]ack.Waiting, error) {
-	var out []ack.Waiting
+func (r *Reconciler) blockingProxies(ctx context.Context, p *v1alpha1.AddressPool) ([]proxystate.Waiting, error) {
+	var out []proxystate.Waiting
 	for _, a := range r.Allocator.ReleasingInPool(p.Name) {
 		waiting, err := address.PendingProxies(ctx, r.Client, r.Tracker, a)
 		if err != nil {
 			return nil, err
 		}
 		for _, w := range waiting {
-			if w.Unreachable && !slices.ContainsFunc(out, func(o ack.Waiting) bool { return o.Proxy == w.Proxy }) {
+			if w.Unreachable && !slices.ContainsFunc(out, func(o proxystate.Waiting) bool { return o.Proxy == w.Proxy }) {
 				out = append(out, w)
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b ack.Waiting) int { return cmp.Compare(a.Proxy, b.Proxy) })
+	slices.SortFunc(out, func(a, b proxystate.Waiting) int { return cmp.Compare(a.Proxy, b.Proxy) })
 	return out, nil
 }

@@ -11,12 +11,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -46,7 +46,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
 		blockedMessage = fmt.Sprintf("Deletion is blocked because this class is still in use: %s. Delete or move their Services, Ingresses and Gateways. To stop their traffic now, remove its finalizer %s.",
-			diag.List(users, 3), v1alpha1.FinalizerInUse)
+			diagnostic.List(users, 3), v1alpha1.FinalizerInUse)
 	}
 	if err := kube.AddFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
 		return reconcile.Result{}, err

@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -44,7 +44,7 @@ func (p *planner) withoutForeignNames(ctx context.Context, claims []claim) (allo
 }
 
 // delegationsOf returns delegations that are correct for the hosts of the claims.
-func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (policy.Delegations, error) {
+func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (tenancy.Delegations, error) {
 	hosts := sets.New[string]()
 	for _, c := range claims {
 		hosts.Insert(c.Host)
@@ -54,7 +54,7 @@ func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (po
 
 // isForeign reports whether the record for a claim would answer for a hostname of another Tenant.
 // tenant is nil if the claim's namespace has none.
-func isForeign(c claim, tenant *v1alpha1.Tenant, delegations policy.Delegations) bool {
+func isForeign(c claim, tenant *v1alpha1.Tenant, delegations tenancy.Delegations) bool {
 	namespace := c.Source.Namespace
 	if namespace == v1alpha1.SystemNamespace || delegations.Owner(c.Host) == namespace {
 		return false

@@ -4,19 +4,19 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestNamesOfOtherTenantsAreNotPublished(t *testing.T) {
-	tenants := policy.Items([]v1alpha1.Tenant{
+	tenants := tenancy.Items([]v1alpha1.Tenant{
 		{ObjectMeta: metav1.ObjectMeta{Name: "a"}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "b"}, Spec: v1alpha1.TenantSpec{Hostnames: []string{"*.shop.example.com"}}},
 	})
-	classes := policy.Items([]v1alpha1.LoadBalancerClass{
+	classes := tenancy.Items([]v1alpha1.LoadBalancerClass{
 		{Spec: v1alpha1.LoadBalancerClassSpec{Ingress: &v1alpha1.ClassIngress{Domain: "lb.test"}}},
 	})
-	delegations := policy.Delegate(tenants, classes)
+	delegations := tenancy.Delegate(tenants, classes)
 
 	for _, c := range []struct {
 		kind, namespace, host string
@@ -34,7 +34,7 @@ func TestNamesOfOtherTenantsAreNotPublished(t *testing.T) {
 		source := v1alpha1.DNSSource{Namespace: c.namespace, Kind: c.kind}
 		request := claim{DNSRecordSpec: v1alpha1.DNSRecordSpec{Host: c.host, Source: source}}
 
-		if got := isForeign(request, policy.TenantOf(c.namespace, tenants), delegations); got != c.want {
+		if got := isForeign(request, tenancy.TenantOf(c.namespace, tenants), delegations); got != c.want {
 			t.Errorf("%s in %s claims %s: got foreign %t, want %t", c.kind, c.namespace, c.host, got, c.want)
 		}
 	}

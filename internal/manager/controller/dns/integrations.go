@@ -8,12 +8,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/dns"
 	"fairlead.dev/fairlead/internal/dns/controller"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -76,7 +76,7 @@ func (p *planner) syncCertificate(ctx context.Context, zone *v1alpha1.DNSZone, r
 			ready.Reason = clusterv1.ReasonReady
 		}
 		conditions.Set(&next.Status.Conditions, record.Generation, v1alpha1.ConditionCertificateReady, ready.Status, ready.Reason,
-			diag.Sentence(diag.Truncate(fmt.Sprintf("Certificate %s/%s: %s", o.GetNamespace(), o.GetName(), ready.Message), 1024)))
+			diagnostic.Sentence(diagnostic.Truncate(fmt.Sprintf("Certificate %s/%s: %s", o.GetNamespace(), o.GetName(), ready.Message), 1024)))
 	}
 	if _, err = kube.PatchStatusWithLock(ctx, p.m.Client, record, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("DNSRecord %s: %w", record.Name, err)

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/dns/controller"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -102,7 +102,7 @@ func (r *routeReporter) Reconcile(ctx context.Context, req reconcile.Request) (r
 }
 
 // problemOf describes the names of a Route that are not published, or returns nil.
-func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*diag.Problem, error) {
+func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*diagnostic.Problem, error) {
 	zones := &v1alpha1.DNSZoneList{}
 	if err := r.client.List(ctx, zones, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing DNSZones: %w", err)
@@ -117,7 +117,7 @@ func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*
 		return nil, err
 	}
 
-	var found *diag.Problem
+	var found *diagnostic.Problem
 	var hosts []string
 	for _, c := range claims {
 		zone := controller.ZoneOf(zones.Items, c.Host)
@@ -140,7 +140,7 @@ func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*
 	if found == nil {
 		return nil, nil
 	}
-	return diag.Problemf(found.Reason, "The hub does not publish %s in DNS because %s.", diag.List(hosts, maxListedNames), found.Message), nil
+	return diagnostic.Problemf(found.Reason, "The hub does not publish %s in DNS because %s.", diagnostic.List(hosts, maxListedNames), found.Message), nil
 }
 
 // routeName holds what decides whether one hostname of a Route is published.
@@ -159,7 +159,7 @@ type routeName struct {
 type nameOwners struct {
 	// tenant is nil if the Route's namespace has none.
 	tenant      *v1alpha1.Tenant
-	delegations policy.Delegations
+	delegations tenancy.Delegations
 	// generatedDomains lists the domains in which Fairlead generates hostnames.
 	generatedDomains []string
 }
@@ -177,7 +177,7 @@ func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims
 	if tenant != nil && tenant.Spec.Domain != "" {
 		owners.generatedDomains = append(owners.generatedDomains, tenant.Spec.Domain)
 	}
-	for class := range policy.Items(classes.Items) {
+	for class := range tenancy.Items(classes.Items) {
 		if class.Spec.Ingress != nil && class.Spec.Ingress.Domain != "" {
 			owners.generatedDomains = append(owners.generatedDomains, class.Spec.Ingress.Domain)
 		}
@@ -206,7 +206,7 @@ func (r *routeReporter) read(ctx context.Context, c claim, zone *v1alpha1.DNSZon
 
 // problem returns the cause and the fix, or nil if the name is published or about to be. The message
 // is for a tenant's user, so it names no hub object and does not quote the DNS server.
-func (n routeName) problem() *diag.Problem {
+func (n routeName) problem() *diagnostic.Problem {
 	allowed := allows(n.zone, n.Source.Namespace, n.Host)
 	var published metav1.Condition
 	if n.record != nil {
@@ -217,20 +217,20 @@ func (n routeName) problem() *diag.Problem {
 	case !allowed && n.generated:
 		return nil // The hub administrator's wildcard record covers these names.
 	case !allowed:
-		return diag.Problemf(v1alpha1.ReasonDNSNameNotAllowed,
+		return diagnostic.Problemf(v1alpha1.ReasonDNSNameNotAllowed,
 			"this cluster has no permission for that; ask the hub administrator to allow it, unless DNS is managed elsewhere")
 	case n.foreign:
-		return diag.Problemf(v1alpha1.ReasonHostnameNotAllowed,
+		return diagnostic.Problemf(v1alpha1.ReasonHostnameNotAllowed,
 			"that would affect a name that is delegated to another cluster; use another name")
 	case n.record != nil && n.losesTo(&n.record.Spec):
-		return diag.Problemf(v1alpha1.ReasonDNSNameInUse, "another namespace or cluster uses the name; choose another one")
+		return diagnostic.Problemf(v1alpha1.ReasonDNSNameInUse, "another namespace or cluster uses the name; choose another one")
 	case published.Status == metav1.ConditionTrue:
 		return nil
 	case published.Reason == v1alpha1.ReasonDNSRecordNotOwned:
-		return diag.Problemf(v1alpha1.ReasonDNSRecordNotOwned,
+		return diagnostic.Problemf(v1alpha1.ReasonDNSRecordNotOwned,
 			"the DNS server has records that Fairlead does not own; have them deleted, or use another name")
 	case published.Reason == v1alpha1.ReasonDNSUpdateFailed, meta.IsStatusConditionFalse(n.zone.Status.Conditions, v1alpha1.ConditionReady):
-		return diag.Problemf(v1alpha1.ReasonDNSUpdateFailed,
+		return diagnostic.Problemf(v1alpha1.ReasonDNSUpdateFailed,
 			"it cannot update the DNS server; it keeps trying, so contact the hub administrator if this persists")
 	}
 	return nil

@@ -15,11 +15,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/dns"
 	"fairlead.dev/fairlead/internal/dns/controller"
 	"fairlead.dev/fairlead/internal/dns/powerdns"
 	"fairlead.dev/fairlead/internal/dns/rfc2136"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -168,7 +168,7 @@ func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwo
 	}
 
 	var networks []untrustedNetwork
-	for node := range policy.Items(nodes.Items) {
+	for node := range tenancy.Items(nodes.Items) {
 		for _, address := range node.Status.Addresses {
 			if a, err := netip.ParseAddr(address.Address); err == nil {
 				networks = append(networks, untrustedNetwork{netip.PrefixFrom(a, a.BitLen()), nodeHosts})
@@ -178,8 +178,8 @@ func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwo
 			networks = append(networks, untrustedNetwork{p, "the hub's Pods"})
 		}
 	}
-	for tenant := range policy.Items(tenants.Items) {
-		for _, p := range policy.TargetRanges(tenant) {
+	for tenant := range tenancy.Items(tenants.Items) {
+		for _, p := range tenancy.TargetRanges(tenant) {
 			if p.Bits() == 0 {
 				continue // This default of the hub's own Tenant does not say where its hosts are.
 			}

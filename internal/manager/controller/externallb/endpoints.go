@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -38,7 +38,7 @@ const (
 // gets traffic. It must run with one worker.
 type endpointsReconciler struct {
 	client  client.Client
-	proxies func() []*ack.Proxy
+	proxies func() []*proxystate.Proxy
 	now     func() time.Time
 	// members is keyed by name. A new leader reads the states from the Proxies, and restarts their timers.
 	members map[string]*member
@@ -87,7 +87,7 @@ func endpointsIndexKeys(o client.Object) []string {
 }
 
 // summarizeProxies returns a value that acknowledgements do not change.
-func summarizeProxies(proxies []*ack.Proxy) map[string]string {
+func summarizeProxies(proxies []*proxystate.Proxy) map[string]string {
 	summary := map[string]string{}
 	for _, p := range proxies {
 		summary[p.Name] = fmt.Sprint(p.Pool, p.Addresses, healthOf(p), p.OutOfService, p.Draining,

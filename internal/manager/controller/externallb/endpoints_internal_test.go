@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,7 +23,7 @@ type endpointsFixture struct {
 	*testing.T
 	reconciler *endpointsReconciler
 	now        time.Time
-	a, b       *ack.Proxy
+	a, b       *proxystate.Proxy
 }
 
 func newEndpointsFixture(t *testing.T) *endpointsFixture {
@@ -40,9 +40,9 @@ func newEndpointsFixture(t *testing.T) *endpointsFixture {
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(service, address).
 		WithIndex(&v1alpha1.Address{}, endpointsIndex, endpointsIndexKeys).Build()
 
-	addProxy := func(name, host string) *ack.Proxy {
+	addProxy := func(name, host string) *proxystate.Proxy {
 		f.must(hub.Create(t.Context(), &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}}))
-		return &ack.Proxy{
+		return &proxystate.Proxy{
 			Name: name, Pool: "edge", Addresses: []netip.Addr{netip.MustParseAddr(host)},
 			OnHubNode: true, Live: true, Renewed: true, Reported: true,
 		}
@@ -51,7 +51,7 @@ func newEndpointsFixture(t *testing.T) *endpointsFixture {
 	f.b = addProxy("b", "192.0.2.2")
 	f.reconciler = &endpointsReconciler{
 		client:  hub,
-		proxies: func() []*ack.Proxy { return []*ack.Proxy{f.a, f.b} },
+		proxies: func() []*proxystate.Proxy { return []*proxystate.Proxy{f.a, f.b} },
 		now:     func() time.Time { return f.now },
 	}
 	f.expectAfter(0, "ab", v1alpha1.ExternalJoining)
@@ -99,20 +99,20 @@ func (f *endpointsFixture) expectAfter(elapsed time.Duration, want string, state
 func TestEndpointsFollowProxies(t *testing.T) {
 	const stays, leaves, required = v1alpha1.ExternalReceiving, v1alpha1.ExternalLeaving, v1alpha1.ExternalRequired
 	for name, c := range map[string]struct {
-		change func(a, b *ack.Proxy)
+		change func(a, b *proxystate.Proxy)
 		want   string
 		state  v1alpha1.ExternalTraffic
 	}{
-		"restart":            {func(a, _ *ack.Proxy) { a.Reported = false }, "ab", stays},
-		"full disk":          {func(a, _ *ack.Proxy) { a.NotReady = "CheckpointWriteFailed" }, "ab", stays},
-		"all Leases expired": {func(a, b *ack.Proxy) { a.Live, b.Live = false, false }, "ab", stays},
-		"dead":               {func(a, _ *ack.Proxy) { a.Live = false }, "b", leaves},
-		"failing":            {func(a, _ *ack.Proxy) { a.NotReady = "ApplyFailed" }, "b", leaves},
-		"fenced":             {func(a, _ *ack.Proxy) { a.OutOfService = true }, "b", leaves},
-		"outside the hub":    {func(a, _ *ack.Proxy) { a.OnHubNode = false }, "b", leaves},
-		"last one fails":     {func(a, b *ack.Proxy) { a.NotReady, b.Live = "ApplyFailed", false }, "a", stays},
-		"last one drains":    {func(a, b *ack.Proxy) { a.Draining, b.Live = true, false }, "a", required},
-		"peer is excluded":   {func(a, b *ack.Proxy) { a.Draining, b.NodeExcluded = true, true }, "ab", required},
+		"restart":            {func(a, _ *proxystate.Proxy) { a.Reported = false }, "ab", stays},
+		"full disk":          {func(a, _ *proxystate.Proxy) { a.NotReady = "CheckpointWriteFailed" }, "ab", stays},
+		"all Leases expired": {func(a, b *proxystate.Proxy) { a.Live, b.Live = false, false }, "ab", stays},
+		"dead":               {func(a, _ *proxystate.Proxy) { a.Live = false }, "b", leaves},
+		"failing":            {func(a, _ *proxystate.Proxy) { a.NotReady = "ApplyFailed" }, "b", leaves},
+		"fenced":             {func(a, _ *proxystate.Proxy) { a.OutOfService = true }, "b", leaves},
+		"outside the hub":    {func(a, _ *proxystate.Proxy) { a.OnHubNode = false }, "b", leaves},
+		"last one fails":     {func(a, b *proxystate.Proxy) { a.NotReady, b.Live = "ApplyFailed", false }, "a", stays},
+		"last one drains":    {func(a, b *proxystate.Proxy) { a.Draining, b.Live = true, false }, "a", required},
+		"peer is excluded":   {func(a, b *proxystate.Proxy) { a.Draining, b.NodeExcluded = true, true }, "ab", required},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newEndpointsFixture(t)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 // proxyHealth is the part of a proxy's reports that affects the endpoints.
@@ -19,7 +19,7 @@ const (
 )
 
 // healthOf ignores failing targets, with which one tenant could remove a proxy for all others.
-func healthOf(p *ack.Proxy) proxyHealth {
+func healthOf(p *proxystate.Proxy) proxyHealth {
 	switch {
 	case !p.Live || p.OutOfService || p.NotReady == "Decommissioning":
 		return proxyDown
@@ -27,7 +27,7 @@ func healthOf(p *ack.Proxy) proxyHealth {
 		return proxyFailing
 	case !p.Renewed || !p.Reported:
 		return proxyUnconfirmed
-	case slices.ContainsFunc(p.OwnFailures(nil), ack.Failure.StopsForwarding):
+	case slices.ContainsFunc(p.OwnFailures(nil), proxystate.Failure.StopsForwarding):
 		return proxyFailing
 	default:
 		return proxyHealthy
@@ -36,7 +36,7 @@ func healthOf(p *ack.Proxy) proxyHealth {
 
 // member is a proxy and its place in the external load balancers of its pool.
 type member struct {
-	*ack.Proxy
+	*proxystate.Proxy
 	state v1alpha1.ExternalTraffic
 	// published is when all EndpointSlices first reflected state, or zero.
 	published time.Time

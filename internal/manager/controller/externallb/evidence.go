@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,7 +25,7 @@ const (
 
 // syncEvent is the latest event of one kind. Resource versions order events, because clocks can differ.
 type syncEvent struct {
-	version ack.Version
+	version proxystate.Version
 	message string
 }
 
@@ -56,7 +56,7 @@ func newEvidence(service *corev1.Service, events []corev1.Event) *evidence {
 	for i := range events {
 		event := &events[i]
 		latest := byReason[event.Reason]
-		version, err := ack.ParseVersion(event.ResourceVersion)
+		version, err := proxystate.ParseVersion(event.ResourceVersion)
 		if latest != nil && err == nil && version > latest.version {
 			*latest = syncEvent{version, cmp.Or(event.Message, event.Reason)}
 		}
@@ -64,12 +64,12 @@ func newEvidence(service *corev1.Service, events []corev1.Event) *evidence {
 	return e
 }
 
-func (e *evidence) version() ack.Version {
+func (e *evidence) version() proxystate.Version {
 	return max(e.started.version, e.synced.version, e.allocated.version, e.failed.version, e.onlyTCP.version)
 }
 
 // failureAfter returns the message of a later failure that no success has followed, or "".
-func (e *evidence) failureAfter(version ack.Version) string {
+func (e *evidence) failureAfter(version proxystate.Version) string {
 	if e.failed.version > max(version, e.synced.version, e.allocated.version) {
 		return e.failed.message
 	}

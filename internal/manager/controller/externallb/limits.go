@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -43,12 +43,12 @@ func (p *portPlanner) admit(namespace string, ports []ipam.Port, accepted int, n
 	for _, port := range ipam.SortPorts(ports) {
 		switch {
 		case accepted+len(admitted) >= maxPorts:
-			p.withheld[port] = *diag.Problemf(clusterv1.ReasonQuotaExceeded,
+			p.withheld[port] = *diagnostic.Problemf(clusterv1.ReasonQuotaExceeded,
 				"A tenant can have %d ports on one external load balancer. Move this port to another.", maxPorts)
 		case trials >= maxTrialsWithRetries && p.refused[port].Reason != "":
 			p.withheld[port] = p.refused[port].Problem
 		case trials >= maxTrials:
-			p.withheld[port] = *diag.Problemf(clusterv1.ReasonQuotaExceeded,
+			p.withheld[port] = *diagnostic.Problemf(clusterv1.ReasonQuotaExceeded,
 				"The tenant has changed the ports of the external load balancer too often. This port is added within an hour.")
 		default:
 			admitted = append(admitted, port)
@@ -69,14 +69,14 @@ func (r *Reconciler) countDeletion(a *v1alpha1.Address, service *corev1.Service)
 }
 
 // checkCreation returns a problem if all namespaces that want a new Service have reached maxShortLived.
-func (r *Reconciler) checkCreation(d *demand) (problem diag.Problem) {
+func (r *Reconciler) checkCreation(d *demand) (problem diagnostic.Problem) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, namespace := range d.wanted {
 		if r.shortLived.count(namespace, r.Now()) < maxShortLived {
-			return diag.Problem{}
+			return diagnostic.Problem{}
 		}
-		problem = *diag.Problemf(clusterv1.ReasonQuotaExceeded,
+		problem = *diagnostic.Problemf(clusterv1.ReasonQuotaExceeded,
 			"The tenant has deleted %d new external load balancers in the last hour. This one is created within an hour.", maxShortLived)
 	}
 	return problem

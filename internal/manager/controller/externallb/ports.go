@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // refusal says why a port is not in the Service, and when to try again.
 type refusal struct {
-	diag.Problem
+	diagnostic.Problem
 	attempts int
 	retryAt  time.Time
 }
@@ -32,7 +32,7 @@ type refusal struct {
 type portPlanner struct {
 	refused map[ipam.Port]refusal
 	// withheld says why ports that are due get no trial.
-	withheld map[ipam.Port]diag.Problem
+	withheld map[ipam.Port]diagnostic.Problem
 	trials   hourlyCounter
 	// trialStart is when the latest trial began, and trialRefused whether its failure has been counted.
 	trialStart   time.Time
@@ -47,14 +47,14 @@ func newPortPlanner(d *demand, now time.Time) *portPlanner {
 	for port, state := range d.published {
 		wasRefused := state.Reason == v1alpha1.ReasonExternalPortRefused || state.Reason == clusterv1.ReasonServiceRejected
 		if wasRefused && state.NodePort == 0 {
-			p.refuse([]ipam.Port{port}, diag.Problem{Reason: state.Reason, Message: state.Message}, now)
+			p.refuse([]ipam.Port{port}, diagnostic.Problem{Reason: state.Reason, Message: state.Message}, now)
 		}
 	}
 	return p
 }
 
 // refuse schedules a trial for each port alone. Ports that failed together need not wait for it.
-func (p *portPlanner) refuse(ports []ipam.Port, why diag.Problem, now time.Time) {
+func (p *portPlanner) refuse(ports []ipam.Port, why diagnostic.Problem, now time.Time) {
 	for _, port := range ports {
 		next := refusal{Problem: why, attempts: p.refused[port].attempts, retryAt: now}
 		if len(ports) == 1 {
@@ -65,8 +65,8 @@ func (p *portPlanner) refuse(ports []ipam.Port, why diag.Problem, now time.Time)
 	}
 }
 
-func refusedByCloud(cause string) diag.Problem {
-	return diag.Problem{
+func refusedByCloud(cause string) diagnostic.Problem {
+	return diagnostic.Problem{
 		Reason:  v1alpha1.ReasonExternalPortRefused,
 		Message: "The external load balancer did not accept the port: " + cause + ". Use another class, or ask the hub administrator.",
 	}
@@ -148,7 +148,7 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 		}
 	}
 
-	p.withheld = map[ipam.Port]diag.Problem{}
+	p.withheld = map[ipam.Port]diagnostic.Problem{}
 	for namespace, ports := range due {
 		due[namespace] = p.admit(namespace, ports, accepted[namespace], now)
 	}
@@ -176,7 +176,7 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 }
 
 // problemOf returns why a port does not work, or a zero Problem.
-func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidence) diag.Problem {
+func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidence) diagnostic.Problem {
 	accepted := slices.Contains(record.Accepted, port)
 	hasAddress := len(publicAddresses(e.service)) > 0
 	switch {
@@ -196,11 +196,11 @@ func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidenc
 	if _, failure := e.portStatus(port); failure != "" {
 		return refusedByCloud(failure)
 	}
-	return diag.Problem{}
+	return diagnostic.Problem{}
 }
 
-func waitingFor(state string) diag.Problem {
-	return diag.Problem{
+func waitingFor(state string) diagnostic.Problem {
+	return diagnostic.Problem{
 		Reason:  clusterv1.ReasonWaitingForService,
 		Message: "The external load balancer " + state + ". If this persists, ask the hub administrator.",
 	}
@@ -208,7 +208,7 @@ func waitingFor(state string) diag.Problem {
 
 // portStates describes the held ports. A port on trial has no node port, so that it can be removed
 // without waiting for the proxies.
-func (p *portPlanner) portStates(d *demand, e *evidence, blocked diag.Problem) map[ipam.Port]v1alpha1.ExternalPort {
+func (p *portPlanner) portStates(d *demand, e *evidence, blocked diagnostic.Problem) map[ipam.Port]v1alpha1.ExternalPort {
 	record := d.currentRecord(e.service)
 	existing := servicePorts(e.service)
 	states := map[ipam.Port]v1alpha1.ExternalPort{}
@@ -229,7 +229,7 @@ func (p *portPlanner) portStates(d *demand, e *evidence, blocked diag.Problem) m
 			problem = blocked
 		}
 		state.Reason = problem.Reason
-		state.Message = diag.Shorten(problem.Message, maxPortMessage)
+		state.Message = diagnostic.Shorten(problem.Message, maxPortMessage)
 		states[port] = state
 	}
 	return states

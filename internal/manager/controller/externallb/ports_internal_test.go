@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -70,7 +70,7 @@ func (f *trialFixture) expect(after time.Duration, want string) {
 	for i, port := range f.service.Spec.Ports {
 		f.service.Spec.Ports[i].NodePort = 30000 + port.Port
 	}
-	f.demand.published = f.planner.portStates(f.demand, newEvidence(f.service, f.events), diag.Problem{})
+	f.demand.published = f.planner.portStates(f.demand, newEvidence(f.service, f.events), diagnostic.Problem{})
 
 	var names []string
 	for i, port := range record.ports() {

@@ -14,12 +14,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -249,17 +249,17 @@ func isRejection(err error) bool {
 	return apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err) || apierrors.IsInternalError(err)
 }
 
-func rejectedByAPI(err error) diag.Problem {
+func rejectedByAPI(err error) diagnostic.Problem {
 	message := fmt.Sprintf("The hub rejected the external load balancer: %v.", err)
 	if apierrors.IsForbidden(err) {
 		message += " Check quotas and config/rbac/external-load-balancer."
 	}
-	return diag.Problem{Reason: clusterv1.ReasonServiceRejected, Message: message}
+	return diagnostic.Problem{Reason: clusterv1.ReasonServiceRejected, Message: message}
 }
 
 // requireEndpoint marks the working ports as failed if the load balancer can use no proxy.
 func (r *Reconciler) requireEndpoint(d *demand, states map[ipam.Port]v1alpha1.ExternalPort) {
-	cause := ack.WhyNoEndpoint(r.Tracker.Pool(d.allocated[0].Spec.ProxyPool), d.address.Is6())
+	cause := proxystate.WhyNoEndpoint(r.Tracker.Pool(d.allocated[0].Spec.ProxyPool), d.address.Is6())
 	if cause == "" {
 		return
 	}
@@ -273,7 +273,7 @@ func (r *Reconciler) requireEndpoint(d *demand, states map[ipam.Port]v1alpha1.Ex
 }
 
 // publish copies the Service's state to the Addresses. blocked says why the Service cannot be changed, or is zero.
-func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocked diag.Problem) error {
+func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocked diagnostic.Problem) error {
 	common := v1alpha1.AddressExternal{ServiceName: ServiceName(d.address)}
 	if err := r.clients.describe(ctx, d.pool.Spec.ExternalLoadBalancer, e.service, &common); err != nil {
 		return err

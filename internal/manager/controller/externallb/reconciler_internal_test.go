@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -47,7 +47,7 @@ func (f *trialFixture) reconciler(hub *stubHub) *Reconciler {
 	return New(Options{
 		Logger:      slog.New(slog.DiscardHandler),
 		Client:      hub,
-		Allocator:   allocator.New(allocator.Options{OutOfSync: func() *ack.Blockers { return &ack.Blockers{} }}),
+		Allocator:   allocator.New(allocator.Options{OutOfSync: func() *proxystate.Blockers { return &proxystate.Blockers{} }}),
 		PoolChanged: func(string) {},
 		Now:         func() time.Time { return f.now },
 	})

@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -73,13 +73,13 @@ func (r *Reconciler) isVerified(pool *v1alpha1.AddressPool) bool {
 
 // checkOwner returns a problem if the Service is not the allocation's. It deletes that of an earlier
 // allocation, whose clients must not reach the new holder.
-func (r *Reconciler) checkOwner(ctx context.Context, d *demand, service *corev1.Service) (diag.Problem, error) {
+func (r *Reconciler) checkOwner(ctx context.Context, d *demand, service *corev1.Service) (diagnostic.Problem, error) {
 	if service != nil && !isManagedService(service) {
 		message := fmt.Sprintf("An unrelated Service %s exists in the hub. Ask the hub administrator to delete it.", service.Name)
-		return diag.Problem{Reason: clusterv1.ReasonNameConflict, Message: message}, nil
+		return diagnostic.Problem{Reason: clusterv1.ReasonNameConflict, Message: message}, nil
 	}
 	if record := recordOf(service); record.Pool == "" || record.belongsTo(d.owner) {
-		return diag.Problem{}, nil
+		return diagnostic.Problem{}, nil
 	}
 
 	problem := waitingFor("will be created once an earlier one is deleted")

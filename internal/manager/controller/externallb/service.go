@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -45,7 +45,7 @@ type trial struct {
 	// Initial is true if the Service was created with these ports.
 	Initial bool `json:"initial,omitempty"`
 	// After is the version of the Service's last event before the trial.
-	After ack.Version `json:"after,omitempty"`
+	After proxystate.Version `json:"after,omitempty"`
 	// Public has the load balancer's addresses before the trial.
 	Public []v1alpha1.PublicAddress `json:"public,omitempty"`
 }

@@ -6,10 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -45,7 +45,7 @@ func (r *Reconciler) watchProxies() {
 	r.Tracker.Subscribe(func(change proxytracker.Change) {
 		for pool := range change.Pools {
 			proxies := r.Tracker.Pool(pool)
-			byFamily := [2]string{ack.WhyNoEndpoint(proxies, false), ack.WhyNoEndpoint(proxies, true)}
+			byFamily := [2]string{proxystate.WhyNoEndpoint(proxies, false), proxystate.WhyNoEndpoint(proxies, true)}
 			if previous, known := causes[pool]; !known || previous != byFamily {
 				causes[pool] = byFamily
 				r.enqueueAll()

@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -24,24 +24,24 @@ const (
 // summary describes an external load balancer to the hub administrator.
 type summary struct {
 	pool, state string
-	problem     diag.Problem
+	problem     diagnostic.Problem
 }
 
-func summaryOf(d *demand, e *evidence, ports map[ipam.Port]v1alpha1.ExternalPort, blocked diag.Problem) summary {
+func summaryOf(d *demand, e *evidence, ports map[ipam.Port]v1alpha1.ExternalPort, blocked diagnostic.Problem) summary {
 	s := summary{pool: d.pool.Name, state: stateDegraded, problem: blocked}
 	if blocked.Reason != "" {
 		return s
 	}
 	for _, port := range ipam.SortPorts(slices.Collect(maps.Keys(d.wanted))) {
 		if state := ports[port]; state.Reason != "" && state.Reason != clusterv1.ReasonWaitingForService {
-			s.problem = diag.Problem{Reason: state.Reason, Message: port.String() + ": " + state.Message}
+			s.problem = diagnostic.Problem{Reason: state.Reason, Message: port.String() + ": " + state.Message}
 			return s
 		}
 	}
 
 	switch {
 	case e.failureAfter(0) != "":
-		s.problem = diag.Problem{Reason: clusterv1.ReasonWaitingForService, Message: e.failureAfter(0)}
+		s.problem = diagnostic.Problem{Reason: clusterv1.ReasonWaitingForService, Message: e.failureAfter(0)}
 	case len(publicAddresses(e.service)) == 0, e.service.DeletionTimestamp != nil:
 		s.state = statePending
 	default:
@@ -61,15 +61,15 @@ func (r *Reconciler) summarize(address netip.Addr, s summary) {
 }
 
 // ProblemOf returns the problem of a pool's first degraded load balancer, or a zero Problem.
-func (r *Reconciler) ProblemOf(pool string) diag.Problem {
+func (r *Reconciler) ProblemOf(pool string) diagnostic.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, address := range slices.SortedFunc(maps.Keys(r.summaries), netip.Addr.Compare) {
 		if s := r.summaries[address]; s.pool == pool && s.state == stateDegraded {
-			return *diag.Problemf(s.problem.Reason, "Service %s/%s: %s", v1alpha1.SystemNamespace, ServiceName(address), s.problem.Message)
+			return *diagnostic.Problemf(s.problem.Reason, "Service %s/%s: %s", v1alpha1.SystemNamespace, ServiceName(address), s.problem.Message)
 		}
 	}
-	return diag.Problem{}
+	return diagnostic.Problem{}
 }
 
 // Describe sends no descriptors, which makes this an unchecked collector.

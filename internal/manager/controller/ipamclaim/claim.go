@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -42,7 +42,7 @@ type claim struct {
 	// answer is spec.address of the claim's IPAddress, or "" if there is none yet.
 	answer string
 	// refusal is the reason and message of the claim's Ready condition, if that is False.
-	refusal diag.Problem
+	refusal diagnostic.Problem
 }
 
 // address returns the answer, or false if it is not a unicast address of the claim's family.
@@ -92,17 +92,17 @@ func parseClaim(object, address *unstructured.Unstructured) claim {
 
 // refusalOf returns the Ready condition of a claim if it is False. Conversion between the API
 // versions moves a provider's conditions to another field.
-func refusalOf(object *unstructured.Unstructured) diag.Problem {
+func refusalOf(object *unstructured.Unstructured) diagnostic.Problem {
 	for _, path := range []string{"status.conditions", "status.v1beta2.conditions", "status.deprecated.v1beta1.conditions"} {
 		conditions, _, _ := unstructured.NestedSlice(object.Object, strings.Split(path, ".")...)
 		for _, item := range conditions {
 			condition, _ := item.(map[string]any)
 			if stringAt(condition, "type") == "Ready" && stringAt(condition, "status") == "False" {
-				return diag.Problem{Reason: stringAt(condition, "reason"), Message: stringAt(condition, "message")}
+				return diagnostic.Problem{Reason: stringAt(condition, "reason"), Message: stringAt(condition, "message")}
 			}
 		}
 	}
-	return diag.Problem{}
+	return diagnostic.Problem{}
 }
 
 // poolRefFor returns the provider's pool for an IP family, or nil.

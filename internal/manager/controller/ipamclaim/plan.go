@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -118,7 +118,7 @@ func makePlan(s snapshot) plan {
 }
 
 // report records the first problem of an IP family.
-func (p *plan) report(family ipam.Family, problem *diag.Problem) {
+func (p *plan) report(family ipam.Family, problem *diagnostic.Problem) {
 	first := &p.status.IPv6
 	if family == ipam.IPv4 {
 		first = &p.status.IPv4
@@ -129,27 +129,27 @@ func (p *plan) report(family ipam.Family, problem *diag.Problem) {
 }
 
 // problemOf says why a claim has no usable address. It returns nil if an answer can still be expected.
-func (s snapshot) problemOf(c claim, collision ipam.Collision) *diag.Problem {
+func (s snapshot) problemOf(c claim, collision ipam.Collision) *diagnostic.Problem {
 	name := s.describe(c)
 	pool := c.poolRef.Kind + " " + c.poolRef.Name
 	switch {
 	case collision.With != "":
-		return diag.Problemf(v1alpha1.ReasonIPAMAddressConflict,
+		return diagnostic.Problemf(v1alpha1.ReasonIPAMAddressConflict,
 			"%s got the address %s, which collides with %s and is not used. Exclude the address from %s and delete the claim, "+
 				"or end the other use.", name, c.answer, collision.With, pool)
 	case c.answer != "":
-		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+		return diagnostic.Problemf(clusterv1.ReasonIPAMFailed,
 			"%s got %q, which is not a unicast %s address. Correct spec.ipam, or correct %s and delete the claim.",
-			name, diag.Truncate(c.answer, maxQuoted), c.family, pool)
+			name, diagnostic.Truncate(c.answer, maxQuoted), c.family, pool)
 	case c.refusal.Reason == reasonExhausted:
-		return diag.Problemf(clusterv1.ReasonPoolExhausted,
+		return diagnostic.Problemf(clusterv1.ReasonPoolExhausted,
 			"%s has no free address for %s. Add addresses to it, or delete unused load balancers.", pool, name)
 	case c.refusal.Reason != "" || c.refusal.Message != "":
-		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+		return diagnostic.Problemf(clusterv1.ReasonIPAMFailed,
 			"The IPAM provider refused %s with reason %s: %q. Check %s and the provider's logs.",
-			name, diag.Truncate(c.refusal.Reason, maxQuoted), diag.Truncate(c.refusal.Message, maxQuoted), pool)
+			name, diagnostic.Truncate(c.refusal.Reason, maxQuoted), diagnostic.Truncate(c.refusal.Message, maxQuoted), pool)
 	case c.age >= answerTimeout:
-		return diag.Problemf(clusterv1.ReasonIPAMFailed,
+		return diagnostic.Problemf(clusterv1.ReasonIPAMFailed,
 			"No IPAM provider has answered %s within %s. Check that %s exists and has free addresses, and that its provider is running.",
 			name, answerTimeout, pool)
 	}
@@ -160,18 +160,18 @@ func (s snapshot) describe(c claim) string {
 	return fmt.Sprintf("%s %s/%s", claimKind, s.source.Namespace, c.name)
 }
 
-func (s snapshot) allocatedCollision(c claim, collision ipam.Collision) diag.Problem {
-	return *diag.Problemf(v1alpha1.ReasonIPAMAddressConflict,
+func (s snapshot) allocatedCollision(c claim, collision ipam.Collision) diagnostic.Problem {
+	return *diagnostic.Problemf(v1alpha1.ReasonIPAMAddressConflict,
 		"The allocated address %s of %s collides with %s. Its load balancers keep it. End the other use.",
 		c.answer, s.describe(c), collision.With)
 }
 
-func unclaimedProblem(addresses []netip.Addr) diag.Problem {
+func unclaimedProblem(addresses []netip.Addr) diagnostic.Problem {
 	var names []string
 	for _, address := range addresses {
 		names = append(names, address.String())
 	}
-	return *diag.Problemf(v1alpha1.ReasonIPAMClaimLost,
+	return *diagnostic.Problemf(v1alpha1.ReasonIPAMClaimLost,
 		"Addresses are in use without an answered IPAddressClaim, so the IPAM provider may assign them to others: %s. "+
-			"Restore the claims, or recreate the load balancers to give them new addresses.", diag.List(names, 3))
+			"Restore the claims, or recreate the load balancers to give them new addresses.", diagnostic.List(names, 3))
 }

@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -21,7 +21,7 @@ func TestMakePlan(t *testing.T) {
 	open := claim{family: ipam.IPv4, poolRef: ref}
 	answered, exhausted, ignored, wrongFamily, outdated := open, open, open, open, open
 	answered.answer = address.String()
-	exhausted.refusal = diag.Problem{Reason: reasonExhausted}
+	exhausted.refusal = diagnostic.Problem{Reason: reasonExhausted}
 	forgotten := exhausted
 	forgotten.age = exhaustedTimeout
 	ignored.age = answerTimeout

@@ -10,11 +10,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -310,20 +310,20 @@ func (r *Reconciler) hasNoClaims(ctx context.Context, version schema.GroupVersio
 
 func isNotInstalled(err error) bool { return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) }
 
-func watchProblem(err error) diag.Problem {
+func watchProblem(err error) diagnostic.Problem {
 	switch {
 	case isNotInstalled(err):
-		return *diag.Problemf(clusterv1.ReasonNotInstalled,
+		return *diagnostic.Problemf(clusterv1.ReasonNotInstalled,
 			"spec.ipam needs the CRDs IPAddressClaim and IPAddress of %s. Install Cluster API and an IPAM provider in the hub.", group)
 	case apierrors.IsForbidden(err):
-		return *diag.Problemf(clusterv1.ReasonForbidden,
-			"The manager lacks permission to watch IPAddressClaims and IPAddresses: %s.", diag.GrantPermissions("cluster-api"))
+		return *diagnostic.Problemf(clusterv1.ReasonForbidden,
+			"The manager lacks permission to watch IPAddressClaims and IPAddresses: %s.", diagnostic.GrantPermissions("cluster-api"))
 	}
 	return requestProblem(err)
 }
 
-func requestProblem(err error) diag.Problem {
-	return *diag.Problemf(clusterv1.ReasonIPAMFailed,
+func requestProblem(err error) diagnostic.Problem {
+	return *diagnostic.Problemf(clusterv1.ReasonIPAMFailed,
 		"A request failed and is retried: %s. Check that the namespace in spec.ipam.namespace exists, that Cluster API is "+
-			"installed and running, and that the manager has the cluster-api permissions.", diag.Truncate(err.Error(), 2*maxQuoted))
+			"installed and running, and that the manager has the cluster-api permissions.", diagnostic.Truncate(err.Error(), 2*maxQuoted))
 }

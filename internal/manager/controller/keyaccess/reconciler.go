@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -76,7 +76,7 @@ func (r *Reconciler) poolsOf(ctx context.Context, namespace string) (sets.Set[st
 		return nil, fmt.Errorf("listing LoadBalancerClasses: %w", err)
 	}
 	pools := sets.New[string]()
-	for pool, names := range policy.ClassesByPool(policy.Items(classes.Items)) {
+	for pool, names := range tenancy.ClassesByPool(tenancy.Items(classes.Items)) {
 		if slices.ContainsFunc(names, usesClass) {
 			pools.Insert(pool)
 		}
@@ -90,7 +90,7 @@ func (r *Reconciler) routeClasses(ctx context.Context, namespace string) (sets.S
 		return nil, fmt.Errorf("listing the Routes of namespace %s: %w", namespace, err)
 	}
 	classes := sets.New[string]()
-	for route := range policy.Items(routes.Items) {
+	for route := range tenancy.Items(routes.Items) {
 		classes.Insert(route.Spec.ClassName)
 	}
 	return classes, nil
@@ -99,7 +99,7 @@ func (r *Reconciler) routeClasses(ctx context.Context, namespace string) (sets.S
 // subjectsOf returns the sorted identities of the proxies in some pools. See proxy-identity.yaml.
 func subjectsOf(proxies []v1alpha1.Proxy, pools sets.Set[string]) []rbacv1.Subject {
 	subjects := sets.New[rbacv1.Subject]()
-	for p := range policy.Items(proxies) {
+	for p := range tenancy.Items(proxies) {
 		switch {
 		case !pools.Has(p.Spec.Pool):
 		case runsInHub(p):

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
@@ -49,7 +49,7 @@ func (r *Reconciler) reconcileDelete(ctx context.Context, l *clusterv1.LoadBalan
 // reportBlocked records in the Ready condition why a deletion or a change of backend is waiting.
 func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalancer, wait backend.Wait) error {
 	next := l.DeepCopy()
-	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, wait.Reason, diag.Sentence(wait.Message))
+	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, wait.Reason, diagnostic.Sentence(wait.Message))
 	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -65,7 +65,7 @@ func (r *Reconciler) reportReleased(ctx context.Context, l *clusterv1.LoadBalanc
 	next := l.DeepCopy()
 	s := &next.Status
 	s.Addresses, s.Ports = nil, nil
-	text := diag.Sentence("the load balancer has stopped serving and released its addresses. Deletion is waiting for finalizers: " + strings.Join(l.Finalizers, ", "))
+	text := diagnostic.Sentence("the load balancer has stopped serving and released its addresses. Deletion is waiting for finalizers: " + strings.Join(l.Finalizers, ", "))
 	for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
 		conditions.Set(&s.Conditions, l.Generation, kind, metav1.ConditionFalse, clusterv1.ReasonDeleting, text)
 	}

@@ -9,13 +9,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	"fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -52,7 +52,7 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 		if err := r.Client.List(ctx, classes, client.UnsafeDisableDeepCopy); err != nil {
 			return nil, fmt.Errorf("listing classes: %w", err)
 		}
-		name = policy.DefaultClass(in.Tenant, policy.Items(classes.Items))
+		name = tenancy.DefaultClass(in.Tenant, tenancy.Items(classes.Items))
 		if name == "" {
 			return in, nil
 		}
@@ -79,7 +79,7 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 	if in.Resolved != "" {
 		targetSelector, _ := in.Resolved.Selector(l) // The targetsync controller reports an invalid selector.
 		in.Selector, in.TargetKind = targetSelector.String(), string(in.Resolved)
-		if in.Resolved == lifecycle.Machines {
+		if in.Resolved == targetstate.Machines {
 			in.TargetKind += "." + clusterv1.GroupVersion.Group
 		}
 	}
@@ -144,8 +144,8 @@ func onlyFamily(groups []v1alpha1.TargetGroup, f clusterv1.IPFamily) []v1alpha1.
 // targets only if the group's Accepted condition is False.
 func allTargetsRejected(
 	l *clusterv1.LoadBalancer, groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error),
-) (*diag.Problem, error) {
-	var first *diag.Problem
+) (*diagnostic.Problem, error) {
+	var first *diagnostic.Problem
 	for i := range groups {
 		g := &groups[i]
 		if len(g.Spec.Targets) == 0 {
@@ -162,7 +162,7 @@ func allTargetsRejected(
 			return nil, nil
 		}
 		if first == nil {
-			first = diag.Problemf(c.Reason, "all targets were rejected: %s", translate.WithGroup(l, g, c.Message))
+			first = diagnostic.Problemf(c.Reason, "all targets were rejected: %s", translate.WithGroup(l, g, c.Message))
 		}
 	}
 	return first, nil

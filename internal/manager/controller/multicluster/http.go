@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
@@ -80,7 +80,7 @@ func withoutBackends(r v1alpha1.RouteRule) v1alpha1.RouteRule {
 
 // rules returns the Route of m and the rules of the selected host. ours is the LoadBalancer of the
 // MultiClusterService, or nil.
-func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route, []v1alpha1.RouteRule, *diag.Problem) {
+func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route, []v1alpha1.RouteRule, *diagnostic.Problem) {
 	route, problem := find(m, m.from.routes, func(r *v1alpha1.Route) string { return r.Spec.ClassName })
 	if problem != nil {
 		return nil, nil, problem
@@ -109,11 +109,11 @@ func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route
 	case slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool { return b.TLS != nil && b.TLS.ClientCertificate != "" }):
 		problem = m.mismatch("presents a client certificate to its backends, which cannot be shared; use spec.layer4")
 	case ours == nil:
-		problem = diag.Problemf(clusterv1.ReasonNotServed, "there is no LoadBalancer for the hostnames; set spec.http.loadBalancer to one in namespace %s, or set the class's spec.ingress.sharedLoadBalancer", v1alpha1.SystemNamespace)
+		problem = diagnostic.Problemf(clusterv1.ReasonNotServed, "there is no LoadBalancer for the hostnames; set spec.http.loadBalancer to one in namespace %s, or set the class's spec.ingress.sharedLoadBalancer", v1alpha1.SystemNamespace)
 	case theirs == nil:
-		problem = diag.Problemf(v1alpha1.ReasonMemberNotFound, "the load balancer of %s does not exist; check that object's status", m)
-	case policy.NarrowsSources(ours.Spec.SourceRanges, theirs.Spec.SourceRanges):
-		problem = m.restricted("allows only clients in %s; set spec.sourceRanges of LoadBalancer %s to ranges within those", diag.List(theirs.Spec.SourceRanges, 5), ours.Name)
+		problem = diagnostic.Problemf(v1alpha1.ReasonMemberNotFound, "the load balancer of %s does not exist; check that object's status", m)
+	case tenancy.NarrowsSources(ours.Spec.SourceRanges, theirs.Spec.SourceRanges):
+		problem = m.restricted("allows only clients in %s; set spec.sourceRanges of LoadBalancer %s to ranges within those", diagnostic.List(theirs.Spec.SourceRanges, 5), ours.Name)
 	case host.Listener != nil && !m.isOpen(theirs, *host.Listener):
 		problem = m.restricted("is attached to a listener that verifies client certificates or is invalid; attach it to another listener")
 	default:
@@ -180,7 +180,7 @@ func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 	if m.Hostname != "" {
 		wanted = []string{m.Hostname}
 	}
-	for v := range policy.Items(r.Spec.VirtualHosts) {
+	for v := range tenancy.Items(r.Spec.VirtualHosts) {
 		if i := slices.IndexFunc(v.Hostnames, func(name string) bool { return slices.Contains(wanted, name) }); i >= 0 {
 			return v, v.Hostnames[i]
 		}
@@ -193,7 +193,7 @@ func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 
 // checkOtherRoutes returns a problem if another Route restricts a part of the host, such as /admin.
 // Without that Route, the member's rules would let those requests pass.
-func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diag.Problem {
+func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diagnostic.Problem {
 	for _, other := range m.from.routes {
 		if other == route || other.Spec.ClassName != route.Spec.ClassName || other.Spec.LoadBalancer != route.Spec.LoadBalancer {
 			continue
@@ -240,7 +240,7 @@ func covers(host v1alpha1.VirtualHost, hostname string) bool {
 func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
 	for _, rule := range rules {
 		for _, ownRule := range own {
-			if policy.NarrowsSources(ownRule.SourceRanges, rule.SourceRanges) {
+			if tenancy.NarrowsSources(ownRule.SourceRanges, rule.SourceRanges) {
 				return true
 			}
 		}
@@ -254,7 +254,7 @@ func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
 
 // addRules adds the backends of m's rules to the corresponding rules of to. It leaves to unchanged if
 // it returns a problem.
-func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) *diag.Problem {
+func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) *diagnostic.Problem {
 	var backends []v1alpha1.RouteBackend
 	splits := make([][]v1alpha1.WeightedBackend, len(rules))
 	for i, rule := range rules {
@@ -328,7 +328,7 @@ func (m *member) scaleWeights(shares []v1alpha1.WeightedBackend) []v1alpha1.Weig
 
 // checkSize returns a problem if m needs more than an equal part of the Route, so that no member can
 // leave too little room for the others.
-func (m *member) checkSize(backends []v1alpha1.RouteBackend, splits [][]v1alpha1.WeightedBackend) *diag.Problem {
+func (m *member) checkSize(backends []v1alpha1.RouteBackend, splits [][]v1alpha1.WeightedBackend) *diagnostic.Problem {
 	members := len(m.service.Spec.Members)
 	perRule := maxSplit / members
 	inTotal := maxBackends / members

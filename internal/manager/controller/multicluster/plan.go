@@ -12,9 +12,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
@@ -60,7 +60,7 @@ type member struct {
 	service *v1alpha1.MultiClusterService
 	from    *namespace
 	// problem is why the member gets no traffic, or nil.
-	problem *diag.Problem
+	problem *diagnostic.Problem
 	// groups holds the copies of the member's TargetGroups.
 	groups []*v1alpha1.TargetGroup
 }
@@ -87,28 +87,28 @@ func newPlan(in inputs) plan {
 	return p
 }
 
-func (m *member) checkTenant() *diag.Problem {
+func (m *member) checkTenant() *diagnostic.Problem {
 	switch class := m.service.Spec.ClassName; {
 	case m.from == nil:
-		return diag.Problemf(v1alpha1.ReasonMemberNotFound, "Tenant %s does not exist or has no namespace; create it, or correct spec.members", m.Tenant)
+		return diagnostic.Problemf(v1alpha1.ReasonMemberNotFound, "Tenant %s does not exist or has no namespace; create it, or correct spec.members", m.Tenant)
 	case m.from.tenant.Spec.Suspend:
-		return diag.Problemf(clusterv1.ReasonSuspended, "Tenant %s is suspended; set its spec.suspend to false", m.Tenant)
+		return diagnostic.Problemf(clusterv1.ReasonSuspended, "Tenant %s is suspended; set its spec.suspend to false", m.Tenant)
 	case !m.from.tenant.AllowsClass(class):
-		return diag.Problemf(clusterv1.ReasonClassNotAllowed, "Tenant %s cannot use class %s; add it to the Tenant's spec.classes", m.Tenant, class)
+		return diagnostic.Problemf(clusterv1.ReasonClassNotAllowed, "Tenant %s cannot use class %s; add it to the Tenant's spec.classes", m.Tenant, class)
 	}
 	return nil
 }
 
 // find returns the hub object that the agent wrote for m, if its owner consents and it has the right
 // class. Requiring the same class keeps an internal Service off a public address.
-func find[T metav1.Object](m *member, objects []T, classOf func(T) string) (none T, problem *diag.Problem) {
-	problem = diag.Problemf(v1alpha1.ReasonMemberNotFound, "Fairlead does not serve %s; check that it exists and that the Tenant's agent is running, or correct spec.members", m)
+func find[T metav1.Object](m *member, objects []T, classOf func(T) string) (none T, problem *diagnostic.Problem) {
+	problem = diagnostic.Problemf(v1alpha1.ReasonMemberNotFound, "Fairlead does not serve %s; check that it exists and that the Tenant's agent is running, or correct spec.members", m)
 	origin := v1alpha1.Origin{Kind: v1alpha1.OriginKind(m.Kind), Namespace: m.Namespace, Name: m.Name}
 	for _, o := range objects {
 		switch {
 		case v1alpha1.OriginOf(o) != origin, o.GetDeletionTimestamp() != nil:
 		case !slices.ContainsFunc(strings.Split(o.GetAnnotations()[v1alpha1.AnnotationMultiCluster], ","), func(name string) bool { return strings.TrimSpace(name) == m.service.Name }):
-			problem = diag.Problemf(v1alpha1.ReasonNoConsent, "the owner of %s has not consented; ask them to annotate it with %s=%s", m, v1alpha1.AnnotationMultiCluster, m.service.Name)
+			problem = diagnostic.Problemf(v1alpha1.ReasonNoConsent, "the owner of %s has not consented; ask them to annotate it with %s=%s", m, v1alpha1.AnnotationMultiCluster, m.service.Name)
 		case classOf(o) != m.service.Spec.ClassName:
 			problem = m.mismatch("has class %q; change it to %s", classOf(o), m.service.Spec.ClassName)
 		default:
@@ -118,12 +118,12 @@ func find[T metav1.Object](m *member, objects []T, classOf func(T) string) (none
 	return none, problem
 }
 
-func (m *member) mismatch(format string, args ...any) *diag.Problem {
-	return diag.Problemf(v1alpha1.ReasonMemberMismatch, "%s %s", m, fmt.Sprintf(format, args...))
+func (m *member) mismatch(format string, args ...any) *diagnostic.Problem {
+	return diagnostic.Problemf(v1alpha1.ReasonMemberMismatch, "%s %s", m, fmt.Sprintf(format, args...))
 }
 
-func (m *member) restricted(format string, args ...any) *diag.Problem {
-	return diag.Problemf(v1alpha1.ReasonMemberRestricted, "%s %s", m, fmt.Sprintf(format, args...))
+func (m *member) restricted(format string, args ...any) *diagnostic.Problem {
+	return diagnostic.Problemf(v1alpha1.ReasonMemberRestricted, "%s %s", m, fmt.Sprintf(format, args...))
 }
 
 func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
@@ -162,7 +162,7 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 }
 
 // addService adds m to each port of to, unless it returns a problem.
-func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) *diag.Problem {
+func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) *diagnostic.Problem {
 	l, problem := find(m, m.from.balancers, func(l *clusterv1.LoadBalancer) string { return l.Spec.ClassName })
 	if problem != nil {
 		return problem
@@ -171,8 +171,8 @@ func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBala
 	switch {
 	case err != nil:
 		return m.mismatch("has an invalid selector (%v); check the agent's logs", err)
-	case policy.NarrowsSources(to.Spec.SourceRanges, l.Spec.SourceRanges):
-		return m.restricted("allows only clients in %s; set spec.layer4.sourceRanges to ranges within those", diag.List(l.Spec.SourceRanges, 5))
+	case tenancy.NarrowsSources(to.Spec.SourceRanges, l.Spec.SourceRanges):
+		return m.restricted("allows only clients in %s; set spec.layer4.sourceRanges to ranges within those", diagnostic.List(l.Spec.SourceRanges, 5))
 	case len(l.Spec.IPFamilies) == 1 && slices.ContainsFunc(to.Spec.IPFamilies, func(f clusterv1.IPFamily) bool { return f != l.Spec.IPFamilies[0] }):
 		return m.mismatch("has only %s; make it dual-stack, or change spec.layer4.ipFamilies", l.Spec.IPFamilies[0])
 	}

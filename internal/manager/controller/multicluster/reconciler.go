@@ -18,11 +18,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
@@ -55,7 +55,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 		tenant, err := kube.TenantOf(ctx, m.Client, o.GetNamespace())
 		everyone := err != nil || o.GetNamespace() == "" || o.GetNamespace() == v1alpha1.SystemNamespace
-		for s := range policy.Items(all.Items) {
+		for s := range tenancy.Items(all.Items) {
 			if everyone || tenant != nil && slices.ContainsFunc(s.Spec.Members, func(m v1alpha1.Member) bool { return m.Tenant == tenant.Name }) {
 				out = append(out, setup.Request("", s.Name))
 			}
@@ -86,7 +86,7 @@ func servicesOfTenant(m *setup.Manager) handler.MapFunc {
 		if err := m.Client.List(ctx, all, client.UnsafeDisableDeepCopy); err != nil {
 			m.Logger.Error("failed to list MultiClusterServices", "err", err)
 		}
-		for s := range policy.Items(all.Items) {
+		for s := range tenancy.Items(all.Items) {
 			if slices.ContainsFunc(s.Spec.Members, func(member v1alpha1.Member) bool { return names.Has(member.Tenant) }) {
 				out = append(out, setup.Request("", s.Name))
 			}
@@ -110,7 +110,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if apierrors.IsConflict(err) {
 		return reconcile.Result{}, err
 	} else if err != nil {
-		o.failure = diag.Problemf(clusterv1.ReasonWriteFailed, "%v; the manager keeps trying", err)
+		o.failure = diagnostic.Problemf(clusterv1.ReasonWriteFailed, "%v; the manager keeps trying", err)
 	}
 	next := s.DeepCopy()
 	next.Status = p.status(in, o)
@@ -167,9 +167,9 @@ func (r *Reconciler) readNamespace(ctx context.Context, name string, tenant *v1a
 	}
 	n := &namespace{
 		tenant:    tenant,
-		balancers: slices.SortedFunc(policy.Items(balancers.Items), byName),
-		routes:    slices.SortedFunc(policy.Items(routes.Items), byName),
-		groups:    slices.SortedFunc(policy.Items(groups.Items), byName),
+		balancers: slices.SortedFunc(tenancy.Items(balancers.Items), byName),
+		routes:    slices.SortedFunc(tenancy.Items(routes.Items), byName),
+		groups:    slices.SortedFunc(tenancy.Items(groups.Items), byName),
 	}
 	n.admission = translate.Admit(n.groups, tenant)
 	return n, nil

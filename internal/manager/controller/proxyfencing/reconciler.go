@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -119,13 +119,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 }
 
 // hasReturned reports whether a proxy that is out of service runs and follows the hub again.
-func hasReturned(p *ack.Proxy) bool {
+func hasReturned(p *proxystate.Proxy) bool {
 	return p.OutOfService && p.Live && p.Renewed && p.Reported && p.HubChanged == ""
 }
 
 // liftFence returns a proxy to service once it runs on a Node with its name again.
 func (r *Reconciler) liftFence(ctx context.Context, p *v1alpha1.Proxy) (reconcile.Result, error) {
-	returned := func(v *ack.Proxy) bool { return v.Name == p.Name && hasReturned(v) }
+	returned := func(v *proxystate.Proxy) bool { return v.Name == p.Name && hasReturned(v) }
 	// A proxy may serve reallocated addresses until it has seen the fence. It then withdraws its acknowledgements.
 	confirmed := len(p.Status.AppliedResourceVersions) == 0
 	if !confirmed || !slices.ContainsFunc(r.Tracker.Pool(p.Spec.Pool), returned) {
@@ -156,7 +156,7 @@ func (r *Reconciler) liftFence(ctx context.Context, p *v1alpha1.Proxy) (reconcil
 // while the rest of its pool works normally. If the other proxies have problems too, the hub may
 // have been restored from a backup, and a missing Machine object would not prove that the proxy's
 // host is gone.
-func mayFence(name string, pool []*ack.Proxy) bool {
+func mayFence(name string, pool []*proxystate.Proxy) bool {
 	unreachable, hasHealthyPeer := false, false
 	for _, v := range pool {
 		switch {

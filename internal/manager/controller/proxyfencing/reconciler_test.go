@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -22,32 +22,32 @@ import (
 )
 
 func TestMayFence(t *testing.T) {
-	dead := &ack.Proxy{Name: "dead"}
-	serving := func(change func(*ack.Proxy)) *ack.Proxy {
-		p := &ack.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Applied: ack.Vector{ack.Addresses: 9}}
+	dead := &proxystate.Proxy{Name: "dead"}
+	serving := func(change func(*proxystate.Proxy)) *proxystate.Proxy {
+		p := &proxystate.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Applied: proxystate.Vector{proxystate.Addresses: 9}}
 		change(p)
 		return p
 	}
-	frozen := func(p *ack.Proxy) { p.HubChanged, p.Applied = v1alpha1.ReasonHubRestored, ack.Vector{} }
-	plain := serving(func(*ack.Proxy) {})
+	frozen := func(p *proxystate.Proxy) { p.HubChanged, p.Applied = v1alpha1.ReasonHubRestored, proxystate.Vector{} }
+	plain := serving(func(*proxystate.Proxy) {})
 	for name, c := range map[string]struct {
-		pool []*ack.Proxy
+		pool []*proxystate.Proxy
 		may  bool
 	}{
-		"healthy peer":                   {[]*ack.Proxy{dead, plain}, true},
-		"no peer":                        {[]*ack.Proxy{dead}, false},
-		"peer unreachable":               {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Live = false })}, false},
-		"peer starting":                  {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Reported = false })}, false},
-		"peer fenced":                    {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.OutOfService = true })}, false},
-		"peer has not renewed its Lease": {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Renewed = false })}, false},
-		"peer frozen":                    {[]*ack.Proxy{dead, serving(frozen)}, false},
-		"second peer frozen":             {[]*ack.Proxy{dead, plain, serving(frozen)}, false},
-		"peer waits for an agent":        {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, false},
-		"second peer waits for an agent": {[]*ack.Proxy{dead, plain, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, true},
-		"proxy frozen":                   {[]*ack.Proxy{{Name: "dead", HubChanged: v1alpha1.ReasonHubRestored}, plain}, false},
-		"proxy live":                     {[]*ack.Proxy{{Name: "dead", Live: true, Renewed: true}, plain}, false},
-		"proxy already fenced":           {[]*ack.Proxy{{Name: "dead", OutOfService: true}, plain}, false},
-		"proxy not in the pool":          {[]*ack.Proxy{plain}, false},
+		"healthy peer":                   {[]*proxystate.Proxy{dead, plain}, true},
+		"no peer":                        {[]*proxystate.Proxy{dead}, false},
+		"peer unreachable":               {[]*proxystate.Proxy{dead, serving(func(p *proxystate.Proxy) { p.Live = false })}, false},
+		"peer starting":                  {[]*proxystate.Proxy{dead, serving(func(p *proxystate.Proxy) { p.Reported = false })}, false},
+		"peer fenced":                    {[]*proxystate.Proxy{dead, serving(func(p *proxystate.Proxy) { p.OutOfService = true })}, false},
+		"peer has not renewed its Lease": {[]*proxystate.Proxy{dead, serving(func(p *proxystate.Proxy) { p.Renewed = false })}, false},
+		"peer frozen":                    {[]*proxystate.Proxy{dead, serving(frozen)}, false},
+		"second peer frozen":             {[]*proxystate.Proxy{dead, plain, serving(frozen)}, false},
+		"peer waits for an agent":        {[]*proxystate.Proxy{dead, serving(func(p *proxystate.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, false},
+		"second peer waits for an agent": {[]*proxystate.Proxy{dead, plain, serving(func(p *proxystate.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, true},
+		"proxy frozen":                   {[]*proxystate.Proxy{{Name: "dead", HubChanged: v1alpha1.ReasonHubRestored}, plain}, false},
+		"proxy live":                     {[]*proxystate.Proxy{{Name: "dead", Live: true, Renewed: true}, plain}, false},
+		"proxy already fenced":           {[]*proxystate.Proxy{{Name: "dead", OutOfService: true}, plain}, false},
+		"proxy not in the pool":          {[]*proxystate.Proxy{plain}, false},
 	} {
 		if may := mayFence("dead", c.pool); may != c.may {
 			t.Errorf("%s: mayFence() = %v, want %v", name, may, c.may)
@@ -112,7 +112,7 @@ func TestMissingMachineAloneDoesNotFenceProxy(t *testing.T) {
 			if c.hasLease {
 				proxies.AddInitialLease(last)
 			}
-			clock = clock.Add(ack.LeaseTimeout)
+			clock = clock.Add(proxystate.LeaseTimeout)
 			proxies.SetLease(lease("other", 2))
 			proxies.ExpireLeases(t.Context())
 			key := client.ObjectKeyFromObject(dead)
@@ -180,7 +180,7 @@ func TestOwnFenceIsLiftedWhenNodeAndProxyReturn(t *testing.T) {
 func proxy(name string, machine *v1alpha1.MachineReference) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", MachineRef: machine},
-		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: "9"}},
+		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, AppliedResourceVersions: v1alpha1.ResourceVersions{proxystate.Addresses: "9"}},
 	}
 }
 

@@ -3,8 +3,8 @@ package proxyhealth
 import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -34,7 +34,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // faultOf returns the reason for a proxy's fault, or "". Proxies export announcement problems themselves.
-func faultOf(p *ack.Proxy, pool []*ack.Proxy) string {
+func faultOf(p *proxystate.Proxy, pool []*proxystate.Proxy) string {
 	switch {
 	case p.Fenced:
 		return reasonFenced

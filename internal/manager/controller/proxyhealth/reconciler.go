@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -80,7 +80,7 @@ func (r *Reconciler) hasExpired(p *v1alpha1.Proxy) bool {
 	if r.tracker.LastSeen(p.Name).IsZero() {
 		return false // A new proxy may not have created its Lease yet.
 	}
-	return slices.ContainsFunc(r.tracker.Pool(p.Spec.Pool), func(v *ack.Proxy) bool { return v.Name == p.Name && !v.Live })
+	return slices.ContainsFunc(r.tracker.Pool(p.Spec.Pool), func(v *proxystate.Proxy) bool { return v.Name == p.Name && !v.Live })
 }
 
 // claimsToServe reports whether the status of p describes a running proxy. The reason Fenced must

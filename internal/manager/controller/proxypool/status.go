@@ -5,8 +5,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -28,21 +28,21 @@ func setStatus(pool *v1alpha1.ProxyPool, members []member) {
 
 	problem := settingsProblem(live)
 	if problem != nil {
-		set(v1alpha1.ConditionReady, metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message))
+		set(v1alpha1.ConditionReady, metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(problem.Message))
 	} else {
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, "")
 		problem = degradation(pool.Name, members)
 	}
 
 	if problem != nil {
-		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, problem.Reason, diag.Sentence(problem.Message))
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, problem.Reason, diagnostic.Sentence(problem.Message))
 	} else {
 		set(clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
 	}
 }
 
 // settingsProblem returns the problem of the first live proxy if the settings fail on all of them.
-func settingsProblem(live []member) *diag.Problem {
+func settingsProblem(live []member) *diagnostic.Problem {
 	if len(live) == 0 || slices.ContainsFunc(live, member.canUseSettings) {
 		return nil
 	}
@@ -50,15 +50,15 @@ func settingsProblem(live []member) *diag.Problem {
 }
 
 // degradation returns the first problem of a proxy, or nil.
-func degradation(pool string, members []member) *diag.Problem {
+func degradation(pool string, members []member) *diagnostic.Problem {
 	if len(members) == 0 {
-		return diag.Problemf(clusterv1.ReasonNoProxies,
+		return diagnostic.Problemf(clusterv1.ReasonNoProxies,
 			"the pool has no proxy; start one with --pool=%s, or give the ProxyPool the name of an existing pool", pool)
 	}
 
 	for _, m := range members {
 		if !m.live {
-			return diag.Problemf(v1alpha1.ReasonLeaseExpired,
+			return diagnostic.Problemf(v1alpha1.ReasonLeaseExpired,
 				"proxy %s does not renew its Lease; check that it is running and can reach the hub", m.name)
 		}
 		for _, conditionType := range []string{v1alpha1.ConditionReady, v1alpha1.ConditionAnnouncing} {
@@ -89,10 +89,10 @@ func (m member) canUseSettings() bool {
 }
 
 // failure returns the problem in a false condition of the proxy, or nil. A drain is not a problem.
-func (m member) failure(conditionType string) *diag.Problem {
+func (m member) failure(conditionType string) *diagnostic.Problem {
 	c := meta.FindStatusCondition(m.status.Conditions, conditionType)
 	if c == nil || c.Status != metav1.ConditionFalse || c.Reason == v1alpha1.ReasonProxyDraining {
 		return nil
 	}
-	return diag.Problemf(c.Reason, "proxy %s: %s", m.name, c.Message)
+	return diagnostic.Problemf(c.Reason, "proxy %s: %s", m.name, c.Message)
 }

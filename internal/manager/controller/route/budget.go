@@ -7,10 +7,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/budget"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
@@ -30,7 +30,7 @@ type servedBy struct{ pool, class string }
 type routeOwner struct {
 	// tenant is nil for a namespace without a Tenant.
 	tenant      *v1alpha1.Tenant
-	delegations func() policy.Delegations
+	delegations func() tenancy.Delegations
 }
 
 // namespaceBudgets holds the budgets of one namespace.
@@ -94,7 +94,7 @@ func (b *budgets) load(ctx context.Context, namespace string, owner routeOwner) 
 		return nil, fmt.Errorf("listing Routes: %w", err)
 	}
 	all := namespaceBudgets{}
-	for route := range policy.Items(routes.Items) {
+	for route := range tenancy.Items(routes.Items) {
 		if _, err := b.record(ctx, all, route, owner); err != nil {
 			return nil, err
 		}

@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 )
@@ -17,7 +17,7 @@ func TestRouteReportsMostSevereProblem(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule     v1alpha1.RouteRule
 		parent   string
-		reported []ack.Problem
+		reported []proxystate.Problem
 		want     string
 	}{
 		"no destination":          {want: "RequestsRefused"},
@@ -25,11 +25,11 @@ func TestRouteReportsMostSevereProblem(t *testing.T) {
 		"shared listener":         {rule: v1alpha1.RouteRule{Backend: "web"}, parent: "ConnectionsFailing", want: "ConnectionsFailing"},
 		"failed test and warnings": {
 			rule:     v1alpha1.RouteRule{Backend: "web"},
-			reported: []ack.Problem{{Reason: "ConnectionsFailing"}, {Reason: "NoCertificate"}, {Reason: "TargetsUnreachable"}},
+			reported: []proxystate.Problem{{Reason: "ConnectionsFailing"}, {Reason: "NoCertificate"}, {Reason: "TargetsUnreachable"}},
 			want:     "TargetsUnreachable",
 		},
 	} {
-		in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}, proxies: ack.Programmed{Degraded: c.reported}}
+		in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}, proxies: proxystate.Programmed{Degraded: c.reported}}
 		in.route.Namespace = "tenant"
 		in.route.Spec.VirtualHosts = []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{c.rule}}}
 		if c.parent != "" {
@@ -38,7 +38,7 @@ func TestRouteReportsMostSevereProblem(t *testing.T) {
 			}
 		}
 
-		got := ptr.Deref(in.degradation(), diag.Problem{})
+		got := ptr.Deref(in.degradation(), diagnostic.Problem{})
 		if got.Reason != c.want || strings.Contains(got.Message, clientAddress) {
 			t.Errorf("%s: got %+v, want the reason %q and no client of another tenant", name, got, c.want)
 		}
@@ -55,7 +55,7 @@ func TestFailingConnectionsAdviceCoversBackendTLS(t *testing.T) {
 		in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}}
 		in.route.Spec.Backends = []v1alpha1.RouteBackend{{Name: "plain"}, backend}
 
-		got := in.withAdvice(ack.Problem{Reason: "ConnectionsFailing", Message: report}).Message
+		got := in.withAdvice(proxystate.Problem{Reason: "ConnectionsFailing", Message: report}).Message
 		if !strings.Contains(got, want) || !strings.Contains(got, "firewalls") {
 			t.Errorf("got %q, want it to mention %q and firewalls", got, want)
 		}
@@ -65,13 +65,13 @@ func TestFailingConnectionsAdviceCoversBackendTLS(t *testing.T) {
 func TestRouteNamesWarningsThatDoNotFit(t *testing.T) {
 	long := strings.Repeat("x", 200)
 	in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}}
-	in.proxies.Degraded = []ack.Problem{{Reason: "Invalid", Message: long}, {Reason: "NoCertificate", Message: long}}
+	in.proxies.Degraded = []proxystate.Problem{{Reason: "Invalid", Message: long}, {Reason: "NoCertificate", Message: long}}
 
 	if got := in.degradation().Message; !strings.HasPrefix(got, "Warning 1 of 2 (also NoCertificate): ") {
 		t.Errorf("got %q, want the number of warnings and the second reason", got)
 	}
 
-	in.proxies.Degraded[1] = ack.Problem{Reason: "Invalid", Message: long + "y"}
+	in.proxies.Degraded[1] = proxystate.Problem{Reason: "Invalid", Message: long + "y"}
 	if got := in.degradation().Message; !strings.HasPrefix(got, "Warning 1 of 2: ") {
 		t.Errorf("got %q, want no repetition of the condition's reason", got)
 	}

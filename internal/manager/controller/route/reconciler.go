@@ -10,16 +10,16 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -43,7 +43,7 @@ type Reconciler struct {
 	queue    kube.Queue
 	budgets  *budgets
 	// delegations saves reading all Tenants for each Route.
-	delegations kube.Memo[policy.Delegations]
+	delegations kube.Memo[tenancy.Delegations]
 
 	mu sync.Mutex
 	// waiting holds the Routes whose status is not final.
@@ -85,7 +85,7 @@ type inputs struct {
 	parent   *clusterv1.LoadBalancer
 	groups   []v1alpha1.TargetGroup
 	problems []lb.Problem
-	proxies  ack.Programmed
+	proxies  proxystate.Programmed
 	// admittedGeneration is 0 if the Route is invalid or exceeds its budget.
 	admittedGeneration int64
 	// delegated replaces parent and proxies if a backend.RouteBackend serves the Route.
@@ -134,7 +134,7 @@ func (r *Reconciler) wait(key types.NamespacedName, waiting bool) time.Duration 
 }
 
 // awaitPool returns the proxies of a pool, and makes their later changes enqueue a waiting Route.
-func (r *Reconciler) awaitPool(key types.NamespacedName, pool string) []*ack.Proxy {
+func (r *Reconciler) awaitPool(key types.NamespacedName, pool string) []*proxystate.Proxy {
 	r.mu.Lock()
 	r.waiting[key] = waitingRoute{since: r.waiting[key].since, pool: pool}
 	r.mu.Unlock()
@@ -166,8 +166,8 @@ func get[T any, P interface {
 	return o, nil
 }
 
-func (r *Reconciler) currentDelegations(ctx context.Context) (policy.Delegations, error) {
-	return r.delegations.Get(func() (policy.Delegations, error) { return overlap.AllDelegations(ctx, r.client) })
+func (r *Reconciler) currentDelegations(ctx context.Context) (tenancy.Delegations, error) {
+	return r.delegations.Get(func() (tenancy.Delegations, error) { return overlap.AllDelegations(ctx, r.client) })
 }
 
 func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
@@ -189,7 +189,7 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	}
 	owner := routeOwner{
 		tenant:      tenant,
-		delegations: func() policy.Delegations { return delegations },
+		delegations: func() tenancy.Delegations { return delegations },
 	}
 	model, problems := translate.Route(route, in.class, tenant, owner.delegations)
 	verdict, err := r.budgets.admit(ctx, route, owner)
@@ -208,17 +208,17 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 		in.delegated = new(b.RouteStatus(route))
 		return in, nil
 	}
-	need := ack.Vector{ack.Routes: r.versions.Of(route), ack.Classes: r.versions.Of(in.class)}
+	need := proxystate.Vector{proxystate.Routes: r.versions.Of(route), proxystate.Classes: r.versions.Of(in.class)}
 	if tenant != nil {
-		need[ack.Tenants] = r.versions.Of(tenant)
+		need[proxystate.Tenants] = r.versions.Of(tenant)
 	}
-	for g := range policy.Items(groups.Items) {
+	for g := range tenancy.Items(groups.Items) {
 		if translate.RouteSelects(route, g) && !isProgrammed(route) {
-			need[ack.TargetGroups] = max(need[ack.TargetGroups], r.versions.Of(g))
+			need[proxystate.TargetGroups] = max(need[proxystate.TargetGroups], r.versions.Of(g))
 		}
 	}
 	proxies := r.awaitPool(client.ObjectKeyFromObject(route), in.class.Spec.Proxy.Pool)
-	in.proxies = ack.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, proxies)
+	in.proxies = proxystate.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, proxies)
 	in.parent, err = get[clusterv1.LoadBalancer](ctx, r.client, translate.ParentOf(route, in.class))
 	return in, err
 }
@@ -230,12 +230,12 @@ func isProgrammed(r *v1alpha1.Route) bool {
 // describe updates s. It returns the reason of the Programmed condition, or WaitingForProxies if
 // the proxies' answers are incomplete.
 func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
-	set := func(kind string, ok bool, p diag.Problem) {
+	set := func(kind string, ok bool, p diagnostic.Problem) {
 		status := metav1.ConditionFalse
 		if ok {
 			status = metav1.ConditionTrue
 		}
-		conditions.Set(&s.Conditions, in.route.Generation, kind, status, p.Reason, diag.Sentence(p.Message))
+		conditions.Set(&s.Conditions, in.route.Generation, kind, status, p.Reason, diagnostic.Sentence(p.Message))
 	}
 	s.AdmittedGeneration = in.admittedGeneration
 	failure := in.failure()
@@ -260,40 +260,40 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 		meta.RemoveStatusCondition(&s.Conditions, clusterv1.ConditionDegraded)
 		return failure.Reason
 	}
-	set(clusterv1.ConditionProgrammed, true, diag.Problem{Reason: success})
+	set(clusterv1.ConditionProgrammed, true, diagnostic.Problem{Reason: success})
 	if p := in.degradation(); p != nil {
 		set(clusterv1.ConditionDegraded, true, *p)
 	} else {
-		set(clusterv1.ConditionDegraded, false, diag.Problem{Reason: clusterv1.ReasonAsExpected})
+		set(clusterv1.ConditionDegraded, false, diagnostic.Problem{Reason: clusterv1.ReasonAsExpected})
 	}
 	return success
 }
 
 // failure returns why the Route is not served, or nil.
-func (in *inputs) failure() *diag.Problem {
+func (in *inputs) failure() *diagnostic.Problem {
 	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
-		return &diag.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
+		return &diagnostic.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
 	}
 	if in.delegated != nil {
 		return in.delegated.Failure
 	}
 	key := translate.ParentOf(in.route, in.class)
 	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
-		return diag.Problemf(clusterv1.ReasonPending, "the load balancer does not exist yet")
+		return diagnostic.Problemf(clusterv1.ReasonPending, "the load balancer does not exist yet")
 	} else if l == nil || l.Spec.ClassName != in.class.Name || !translate.HasHTTPPorts(l) {
-		return diag.Problemf(clusterv1.ReasonNotServed, "load balancer %s does not exist, has no HTTP port, or does not have class %s; ask the hub administrator to correct it", key, in.class.Name)
+		return diagnostic.Problemf(clusterv1.ReasonNotServed, "load balancer %s does not exist, has no HTTP port, or does not have class %s; ask the hub administrator to correct it", key, in.class.Name)
 	}
 	switch ready := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionReady); {
 	case ready == nil:
-		return diag.Problemf(clusterv1.ReasonPending, "the load balancer has no address yet")
+		return diagnostic.Problemf(clusterv1.ReasonPending, "the load balancer has no address yet")
 	case ready.Status != metav1.ConditionTrue:
-		return &diag.Problem{Reason: ready.Reason, Message: ready.Message}
+		return &diagnostic.Problem{Reason: ready.Reason, Message: ready.Message}
 	case len(in.proxies.Problems) > 0 && in.proxies.Problems[0].Reason == clusterv1.ReasonPending && isClosedWithPassword(in.route):
 		return refusal("its password Secret or its backend is missing or invalid")
 	case len(in.proxies.Problems) > 0:
-		return &diag.Problem{Reason: in.proxies.Problems[0].Reason, Message: in.proxies.Problems[0].Message}
+		return &diagnostic.Problem{Reason: in.proxies.Problems[0].Reason, Message: in.proxies.Problems[0].Message}
 	case !in.proxies.Done():
-		return diag.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for the proxies of pool %s", in.class.Spec.Proxy.Pool)
+		return diagnostic.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for the proxies of pool %s", in.class.Spec.Proxy.Pool)
 	}
 	return nil
 }
@@ -313,13 +313,13 @@ func isClosedWithPassword(r *v1alpha1.Route) bool {
 	return closed
 }
 
-func refusal(cause string) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonRequestsRefused,
+func refusal(cause string) *diagnostic.Problem {
+	return diagnostic.Problemf(clusterv1.ReasonRequestsRefused,
 		"the route refuses requests because %s; see the events and conditions of its Ingress or Gateway API route", cause)
 }
 
 // inherited returns the problem of the LoadBalancer, if it concerns the Route.
-func (in *inputs) inherited() []diag.Problem {
+func (in *inputs) inherited() []diagnostic.Problem {
 	c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded)
 	if c == nil || c.Status != metav1.ConditionTrue {
 		return nil
@@ -331,14 +331,14 @@ func (in *inputs) inherited() []diag.Problem {
 	case clusterv1.ReasonConnectionsFailing:
 		if in.parent.Namespace != in.route.Namespace { // The example may be a client of another tenant.
 			const message = "many connections to the shared load balancer fail; ask the hub administrator to run `fairlead status`"
-			return []diag.Problem{{Reason: c.Reason, Message: message}}
+			return []diagnostic.Problem{{Reason: c.Reason, Message: message}}
 		}
 	}
-	return []diag.Problem{{Reason: c.Reason, Message: c.Message}}
+	return []diagnostic.Problem{{Reason: c.Reason, Message: c.Message}}
 }
 
 // withAdvice adds the next step to a proxy's report about the Route's targets.
-func (in *inputs) withAdvice(p ack.Problem) diag.Problem {
+func (in *inputs) withAdvice(p proxystate.Problem) diagnostic.Problem {
 	switch p.Reason {
 	case clusterv1.ReasonConnectionsFailing:
 		p.Message += ". " + translate.BackendConnectionsFix(in.route.Spec.Backends)
@@ -348,11 +348,11 @@ func (in *inputs) withAdvice(p ack.Problem) diag.Problem {
 	for i := range in.groups {
 		p.Message = translate.WithoutAliases(p.Message, in.groups[i].Spec.Targets)
 	}
-	return diag.Problem{Reason: p.Reason, Message: p.Message}
+	return diagnostic.Problem{Reason: p.Reason, Message: p.Message}
 }
 
 // severity keeps a warning from hiding failing traffic.
-func severity(p diag.Problem) int {
+func severity(p diagnostic.Problem) int {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):
 		return 2
@@ -364,7 +364,7 @@ func severity(p diag.Problem) int {
 
 // selectedGroups iterates over the TargetGroups of the Route's backends.
 func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
-	for g := range policy.Items(in.groups) {
+	for g := range tenancy.Items(in.groups) {
 		if translate.RouteSelects(in.route, g) && !yield(g) {
 			return
 		}
@@ -372,7 +372,7 @@ func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
 }
 
 // degradation returns what does not work in a programmed Route, or nil.
-func (in *inputs) degradation() *diag.Problem {
+func (in *inputs) degradation() *diagnostic.Problem {
 	class := in.route.Spec.ClassName
 	if in.class != nil {
 		class = in.class.Name
@@ -381,7 +381,7 @@ func (in *inputs) degradation() *diag.Problem {
 		return down
 	}
 
-	var all []diag.Problem
+	var all []diagnostic.Problem
 	if in.delegated != nil {
 		all = slices.Clone(in.delegated.Degraded)
 	} else {
@@ -391,20 +391,20 @@ func (in *inputs) degradation() *diag.Problem {
 		all = append(all, *refusal("it has no usable backend, or an access restriction cannot be enforced"))
 	}
 	for _, p := range in.problems {
-		all = append(all, diag.Problem{Reason: p.Reason, Message: p.Message})
+		all = append(all, diagnostic.Problem{Reason: p.Reason, Message: p.Message})
 	}
 	for _, p := range in.proxies.Degraded {
 		all = append(all, in.withAdvice(p))
 	}
-	slices.SortStableFunc(all, func(a, b diag.Problem) int { return severity(b) - severity(a) })
+	slices.SortStableFunc(all, func(a, b diagnostic.Problem) int { return severity(b) - severity(a) })
 
-	var empty []diag.Problem
+	var empty []diagnostic.Problem
 	for _, b := range in.route.Spec.Backends {
 		one := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}
 		if !slices.ContainsFunc(in.groups, func(g v1alpha1.TargetGroup) bool {
 			return translate.RouteSelects(one, &g) && g.HasServingTarget() && !meta.IsStatusConditionFalse(g.Status.Conditions, v1alpha1.ConditionAccepted)
 		}) {
-			empty = append(empty, *diag.Problemf(clusterv1.ReasonNoTargets, "requests to backend %s may fail because it has no usable Node or Pod; "+
+			empty = append(empty, *diagnostic.Problemf(clusterv1.ReasonNoTargets, "requests to backend %s may fail because it has no usable Node or Pod; "+
 				"check that Pods are ready, that Nodes lack the label node.kubernetes.io/exclude-from-external-load-balancers, and that their addresses are in the Tenant's spec.targetCIDRs", b.Name))
 		}
 	}
@@ -418,7 +418,7 @@ func (in *inputs) degradation() *diag.Problem {
 		return nil
 	}
 	for i := range all {
-		all[i].Message = diag.Sentence(all[i].Message)
+		all[i].Message = diagnostic.Sentence(all[i].Message)
 	}
 	joined := conditions.JoinWarnings(all, " ")
 	return &joined

@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
@@ -132,7 +132,7 @@ func (m mapper) matching(ctx context.Context, match func(*v1alpha1.Route) bool, 
 	if err := m.client.List(ctx, list, append(options, client.UnsafeDisableDeepCopy)...); err != nil {
 		m.logger.Error("failed to list Routes", "err", err)
 	}
-	for route := range policy.Items(list.Items) {
+	for route := range tenancy.Items(list.Items) {
 		if match(route) {
 			requests = append(requests, setup.Request(route.Namespace, route.Name))
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -21,7 +21,7 @@ func (r *Reconciler) drainingInCopies(ctx context.Context, g *v1alpha1.TargetGro
 		return nil, fmt.Errorf("listing the copies of TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	}
 	out := map[string]bool{}
-	for c := range policy.Items(copies.Items) {
+	for c := range tenancy.Items(copies.Items) {
 		for i, t := range g.Spec.Targets {
 			if g.IsDraining(i) && slices.ContainsFunc(c.Spec.Targets, func(o v1alpha1.Target) bool { return o.UID == t.UID }) &&
 				!slices.ContainsFunc(c.Status.Targets, func(s v1alpha1.TargetStatus) bool { return s.UID == t.UID && s.State == drained }) {

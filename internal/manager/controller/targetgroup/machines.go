@@ -8,23 +8,23 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // isGenerated reports whether g was generated from Machines or Nodes.
 func isGenerated(g *v1alpha1.TargetGroup) bool {
-	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
+	return targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
 }
 
 // targetVersion records the TargetGroup resource version at which a target last changed.
 type targetVersion struct {
 	content string
-	version ack.Version
+	version proxystate.Version
 	// generation is the TargetGroup generation in which the target was last seen.
 	generation int64
 }
@@ -32,9 +32,9 @@ type targetVersion struct {
 // updateTargetVersions returns the resource version at which each target of g last changed, by UID,
 // and forgets removed targets. Tracking each target separately keeps the proxies' reports about it
 // valid when other targets change.
-func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]ack.Version {
+func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]proxystate.Version {
 	version := r.Versions.Of(g)
-	out := map[string]ack.Version{}
+	out := map[string]proxystate.Version{}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := map[string]targetVersion{}
@@ -58,14 +58,14 @@ func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]ac
 // generatedTargetState returns the status of a Machine or Node target that is not draining. Once
 // any live proxy has added the target and finds it healthy, the state is "", which means active.
 func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (state, message string) {
-	observation := rules.Observe(rules.TargetQuery{Removal: ack.Removal{
+	observation := targetstate.Observe(targetstate.TargetQuery{Removal: proxystate.Removal{
 		Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.targetVersions[t.UID],
 	}}, f.proxies)
 	switch {
 	case observation.Healthy > 0:
 		return "", ""
 	case observation.Unhealthy > 0:
-		return unhealthy, diag.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", observation.Unhealthy, observation.Live, strings.TrimSuffix(observation.UnhealthyReason, ".")))
+		return unhealthy, diagnostic.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", observation.Unhealthy, observation.Live, strings.TrimSuffix(observation.UnhealthyReason, ".")))
 	case observation.Live == 0:
 		return adding, "No running proxy has reported the target's health yet."
 	}
@@ -102,7 +102,7 @@ func delegatedTargetState(f statusInputs, i int) (state, message string) {
 	case f.group.IsDraining(i):
 		return draining, fmt.Sprintf("See the status of LoadBalancer %s for the progress of the drain.", f.delegatedTo)
 	case t.Ready != nil && !*t.Ready:
-		if f.group.Labels[v1alpha1.LabelGeneratedFrom] == string(rules.Nodes) {
+		if f.group.Labels[v1alpha1.LabelGeneratedFrom] == string(targetstate.Nodes) {
 			return unhealthy, "The Node is not ready."
 		}
 		return unhealthy, "The Machine is not ready."

@@ -9,10 +9,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -134,7 +134,7 @@ func (r *Reconciler) admit(ctx context.Context, key types.NamespacedName) (*v1al
 }
 
 // Proxies returns the proxies that may have connections to the group's targets, sorted by name.
-func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
+func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error) {
 	tenant, err := kube.TenantOf(ctx, r.Client, g.Namespace)
 	if err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 //   - proxies that may still use a configuration from before the hub was restored from a backup
 //
 // A proxy's own reports add it only if tenant, which can be nil, may use its pool.
-func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) ([]*ack.Proxy, error) {
+func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) ([]*proxystate.Proxy, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(g.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing the LoadBalancers of namespace %s: %w", g.Namespace, err)
@@ -199,7 +199,7 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenan
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(r.Tracker.All(), func(p *ack.Proxy) bool {
+	return slices.DeleteFunc(r.Tracker.All(), func(p *proxystate.Proxy) bool {
 		_, included := pools[p.Pool]
 		serves := hasDrainingTarget(g) && mayServeStaleConfig(p, g)
 		return !included && (!inUse(p.Pool) || !serves && !reportsDraining(p, g))
@@ -242,12 +242,12 @@ func hasDrainingTarget(g *v1alpha1.TargetGroup) bool {
 // mayServeStaleConfig reports whether p's configuration for g's namespace may date from before the
 // hub was restored from a backup. To be safe, it also returns true if p has no status yet or has
 // not renewed its Lease since this manager started.
-func mayServeStaleConfig(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
+func mayServeStaleConfig(p *proxystate.Proxy, g *v1alpha1.TargetGroup) bool {
 	return p.InstanceID == "" || p.Unverified() || p.Frozen() || p.HubChanged != "" && slices.Contains(p.UnconfirmedNamespaces, g.Namespace)
 }
 
 // reportsDraining reports whether p still has connections to a draining target of g.
-func reportsDraining(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
+func reportsDraining(p *proxystate.Proxy, g *v1alpha1.TargetGroup) bool {
 	r := p.Reports[g.Namespace]
 	return r != nil && slices.ContainsFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool {
 		return m.GroupUID == string(g.UID) && m.State == v1alpha1.ReportedDraining

@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -39,7 +39,7 @@ func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			proxies := proxytracker.New(proxytracker.Options{Now: time.Now})
 			p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
-				InstanceID: "b", Phase: v1alpha1.ProxyServing, UnconfirmedNamespaces: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.applied},
+				InstanceID: "b", Phase: v1alpha1.ProxyServing, UnconfirmedNamespaces: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{proxystate.Addresses: c.applied},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 			}}
 			if c.applied == noStatus { // The proxy has registered but not written its status.

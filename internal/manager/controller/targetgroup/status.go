@@ -9,11 +9,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -30,10 +30,10 @@ const (
 type statusInputs struct {
 	group   *v1alpha1.TargetGroup
 	tenant  *v1alpha1.Tenant
-	version ack.Version
+	version proxystate.Version
 	// targetVersions maps each target's UID to the resource version at which it last changed. It is
 	// nil unless the group was generated from Machines or Nodes.
-	targetVersions map[string]ack.Version
+	targetVersions map[string]proxystate.Version
 	// delegatedTo is the name of the LoadBalancer that uses this TargetGroup, if a backend other than
 	// the proxies serves that LoadBalancer.
 	delegatedTo string
@@ -42,7 +42,7 @@ type statusInputs struct {
 	// drainingInCopies holds the UIDs of the targets that a MultiClusterService still drains.
 	drainingInCopies map[string]bool
 	// proxies lists the proxies that may send traffic to the group, sorted by name.
-	proxies []*ack.Proxy
+	proxies []*proxystate.Proxy
 	now     metav1.Time
 }
 
@@ -62,7 +62,7 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		if m.State == unhealthy {
 			m.Message = cmp.Or(whyForbidden(f, &f.group.Spec.Targets[i]), m.Message)
 		}
-		m.Message = diag.Message(translate.WithoutAliases(m.Message, f.group.Spec.Targets[i:i+1]))
+		m.Message = diagnostic.Message(translate.WithoutAliases(m.Message, f.group.Spec.Targets[i:i+1]))
 		since := f.now
 		if was, ok := old[m.UID]; ok && was.State == m.State && was.Since != nil {
 			since = *was.Since
@@ -100,11 +100,11 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	case len(failing) > 0:
 		slices.Sort(failing)
 		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy,
-			"These targets fail their health check: "+diag.List(failing, 5)+".")
+			"These targets fail their health check: "+diagnostic.List(failing, 5)+".")
 	case len(forbidden) > 0:
 		slices.Sort(forbidden)
 		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed,
-			"Proxies do not allow these targets: "+diag.List(forbidden, 5)+". See status.targets for the cause.")
+			"Proxies do not allow these targets: "+diagnostic.List(forbidden, 5)+". See status.targets for the cause.")
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
@@ -136,13 +136,13 @@ func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 		return m
 	}
 	if f.group.IsDraining(i) {
-		removal := ack.Removal{Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.version}
+		removal := proxystate.Removal{Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.version}
 		if v, ok := f.targetVersions[t.UID]; ok {
 			removal.Version = v
 		}
 		m.State = drained
-		if pending := ack.PendingRemoval(removal, f.proxies); len(pending) > 0 {
-			m.State, m.Message = draining, diag.Message("Waiting for proxies: "+ack.FormatWaiting(pending)+".")
+		if pending := proxystate.PendingRemoval(removal, f.proxies); len(pending) > 0 {
+			m.State, m.Message = draining, diagnostic.Message("Waiting for proxies: "+proxystate.FormatWaiting(pending)+".")
 		} else if f.drainingInCopies[t.UID] {
 			m.State, m.Message = draining, "Waiting for the connections of a MultiClusterService."
 		}
@@ -193,9 +193,9 @@ func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 	switch {
 	case len(reported[v1alpha1.ReportedUnhealthy]) > 0:
 		m.State = unhealthy
-		m.Message = diag.Message(fmt.Sprintf("The health check fails on %d of %d proxies: %s.", len(reported[v1alpha1.ReportedUnhealthy]), live, strings.Join(reported[v1alpha1.ReportedUnhealthy], "; ")))
+		m.Message = diagnostic.Message(fmt.Sprintf("The health check fails on %d of %d proxies: %s.", len(reported[v1alpha1.ReportedUnhealthy]), live, strings.Join(reported[v1alpha1.ReportedUnhealthy], "; ")))
 	case len(reported[v1alpha1.ReportedUnchecked]) > 0:
-		m.State, m.Message = adding, diag.Message("Waiting for the first health check: "+strings.Join(reported[v1alpha1.ReportedUnchecked], "; ")+".")
+		m.State, m.Message = adding, diagnostic.Message("Waiting for the first health check: "+strings.Join(reported[v1alpha1.ReportedUnchecked], "; ")+".")
 	}
 	return m
 }
@@ -205,14 +205,14 @@ func whyForbidden(f statusInputs, t *v1alpha1.Target) string {
 	for _, p := range f.proxies {
 		for _, e := range entries(p, f.group, t) {
 			if p.Live && !p.OutOfService && e.Check == lb.PolicyCheck {
-				return diag.Message(fmt.Sprintf("On proxy %s, %s.", p.Name, e.Message))
+				return diagnostic.Message(fmt.Sprintf("On proxy %s, %s.", p.Name, e.Message))
 			}
 		}
 	}
 	return ""
 }
 
-func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {
+func entries(p *proxystate.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {
 	r := p.Reports[g.Namespace]
 	if r == nil {
 		return nil

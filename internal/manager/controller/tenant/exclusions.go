@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/servicenetwork"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,7 +39,7 @@ type hubNetwork struct {
 	nodes      []netip.Addr
 }
 
-// excludedRanges is the result of policy.ExcludedTargetCIDRs for one spec of a Tenant.
+// excludedRanges is the result of tenancy.ExcludedTargetCIDRs for one spec of a Tenant.
 type excludedRanges struct {
 	generation int64
 	cidrs      []string
@@ -133,7 +133,7 @@ func (e *exclusionTracker) enqueueForNodes(tenants []v1alpha1.Tenant, before, af
 
 	containsChanged := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Contains) }
 	for i := range tenants {
-		if slices.ContainsFunc(policy.TargetRanges(&tenants[i]), containsChanged) {
+		if slices.ContainsFunc(tenancy.TargetRanges(&tenants[i]), containsChanged) {
 			e.queue.Add("", tenants[i].Name)
 		}
 	}
@@ -258,13 +258,13 @@ func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) er
 		if err != nil {
 			return err
 		}
-		excluded = excludedRanges{t.Generation, policy.ExcludedTargetCIDRs(t, narrower, e.hub.services)}
+		excluded = excludedRanges{t.Generation, tenancy.ExcludedTargetCIDRs(t, narrower, e.hub.services)}
 		e.excluded[t.UID] = excluded
 	}
 	t.Status.ExcludedTargetCIDRs = slices.Clone(excluded.cidrs)
-	policy.ApplyHubNodes(t, e.hub.nodes)
+	tenancy.ApplyHubNodes(t, e.hub.nodes)
 
-	ranges := policy.TargetRanges(t)
+	ranges := tenancy.TargetRanges(t)
 	t.Status.HubControlPlaneAddresses = nil
 	for _, a := range e.hub.apiServers {
 		if slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(a) }) {

@@ -6,10 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/overlap"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -30,14 +30,14 @@ func (r *Reconciler) hostnamesChanged(ctx context.Context, o client.Object) (req
 
 // hostnameConflictMessage returns "" if there is no conflict. The agent can read the message, so it
 // does not name the other Tenant.
-func hostnameConflictMessage(s policy.HostnameStatus) string {
+func hostnameConflictMessage(s tenancy.HostnameStatus) string {
 	const fix = "Remove each name from the spec of one Tenant, or add it to spec.hostnameExceptions of the Tenant whose wildcard covers it."
 	switch {
 	case len(s.Refused) > 0:
-		return fmt.Sprintf("These hostnames stay with another Tenant, which had them first: %s. %s", diag.List(s.Refused, 3), fix)
+		return fmt.Sprintf("These hostnames stay with another Tenant, which had them first: %s. %s", diagnostic.List(s.Refused, 3), fix)
 	case len(s.Contested) > 0:
 		return fmt.Sprintf("The hostnames of this and another Tenant both cover %s. The Tenant that had a name first keeps it. %s",
-			diag.List(s.Contested, 3), fix)
+			diagnostic.List(s.Contested, 3), fix)
 	}
 	return ""
 }

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -31,7 +31,7 @@ func TestHostnameConflictIsReportedOnBothTenants(t *testing.T) {
 			tenants := []*v1alpha1.Tenant{older, owner}
 			reconcileAll := func() {
 				for _, tenant := range tenants {
-					hostnames := policy.HostnameStatuses(slices.Values(tenants), policy.Items(classes))[tenant.Name]
+					hostnames := tenancy.HostnameStatuses(slices.Values(tenants), tenancy.Items(classes))[tenant.Name]
 					tenant.Status = buildStatus(statusInputs{tenant: tenant, owned: true, hostnames: hostnames})
 				}
 			}

@@ -10,12 +10,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -42,7 +42,7 @@ type statusInputs struct {
 	blocking, blockingRoutes []string
 	// overlapping lists the AddressPools that overlap spec.targetCIDRs.
 	overlapping []string
-	hostnames   policy.HostnameStatus
+	hostnames   tenancy.HostnameStatus
 }
 
 func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinationv1.Lease, error) {
@@ -62,10 +62,10 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s.Hostnames = slices.Clone(f.hostnames.Held)
 	blockedMessage := ""
 	if len(f.blocking) > 0 {
-		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete them now.", diag.List(f.blocking, 3))
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services, Ingresses or Gateways in the tenant cluster, or set spec.suspend to true to delete them now.", diagnostic.List(f.blocking, 3))
 	} else if len(f.blockingRoutes) > 0 {
 		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has Routes: %s. "+
-			"Delete their Ingresses, Gateways or routes in the tenant cluster, or set spec.suspend to true.", diag.List(f.blockingRoutes, 3))
+			"Delete their Ingresses, Gateways or routes in the tenant cluster, or set spec.suspend to true.", diagnostic.List(f.blockingRoutes, 3))
 	}
 	kube.SetDeletionBlocked(&s.Conditions, f.tenant.Generation, blockedMessage)
 	set := conditions.Setter(&s.Conditions, f.tenant.Generation)
@@ -85,7 +85,7 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 		if len(f.missing) > 0 {
 			notes = append(notes, fmt.Sprintf("The Services of these LoadBalancers are missing: %s. "+
 				"Recreate them, or each LoadBalancer is deleted at the time in its %s annotation",
-				diag.List(f.missing, 3), v1alpha1.AnnotationRetainUntil))
+				diagnostic.List(f.missing, 3), v1alpha1.AnnotationRetainUntil))
 		}
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, strings.Join(notes, "; "))
 	}
@@ -100,7 +100,7 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, clusterv1.ReasonQuotaExceeded, over)
 	case len(f.overlapping) > 0:
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, v1alpha1.ReasonTargetCIDRsOverlapPool,
-			fmt.Sprintf("spec.targetCIDRs overlaps these AddressPools: %s. Their allocated addresses cannot be targets. Narrow spec.targetCIDRs to the cluster's Nodes and Pods.", diag.List(f.overlapping, 3)))
+			fmt.Sprintf("spec.targetCIDRs overlaps these AddressPools: %s. Their allocated addresses cannot be targets. Narrow spec.targetCIDRs to the cluster's Nodes and Pods.", diagnostic.List(f.overlapping, 3)))
 	case meta.FindStatusCondition(s.Conditions, clusterv1.ConditionDegraded) != nil:
 		set(clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
 	}
@@ -176,7 +176,7 @@ func targetQuotaMessage(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int, blockingProxies []string) v1alpha1.TenantStatus {
 	blocked := ""
 	if len(blockingProxies) > 0 {
-		blocked = ack.ReleaseBlockedMessage(blockingProxies...)
+		blocked = proxystate.ReleaseBlockedMessage(blockingProxies...)
 	}
 	waiting := fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. "+
 		"If this persists, check the AddressPools' conditions.", loadBalancers, addresses)

@@ -6,27 +6,27 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // notWritten is a resource version that no proxy has applied.
-const notWritten = ^ack.Version(0)
+const notWritten = ^proxystate.Version(0)
 
 // poolView is the hub's end of a tunnel for one class.
 type poolView struct {
 	class   *v1alpha1.LoadBalancerClass
-	proxies []*ack.Proxy
+	proxies []*proxystate.Proxy
 	// entry is empty if the pool has no entry LoadBalancer.
 	entry *clusterv1.LoadBalancer
 }
 
 // evaluate returns the worst state of a Tenant's tunnel on any proxy. A proxy that reports nothing counts as
 // connected only if it has applied the given version of the Tenant.
-func evaluate(t *v1alpha1.Tenant, version ack.Version, pools []poolView) metav1.Condition {
+func evaluate(t *v1alpha1.Tenant, version proxystate.Version, pools []poolView) metav1.Condition {
 	if t.Spec.Suspend {
 		return down(clusterv1.ReasonSuspended, "the Tenant is suspended. Ask the hub administrator to set spec.suspend to false.")
 	}
@@ -49,18 +49,18 @@ func evaluate(t *v1alpha1.Tenant, version ack.Version, pools []poolView) metav1.
 	return slices.MaxFunc(results, func(a, b metav1.Condition) int { return severity(a) - severity(b) })
 }
 
-func isActive(p *ack.Proxy) bool {
+func isActive(p *proxystate.Proxy) bool {
 	return p.Live && !p.OutOfService && (p.Reported || p.Restarting || p.Frozen())
 }
 
-func (v poolView) evaluate(t *v1alpha1.Tenant, version ack.Version, p *ack.Proxy) metav1.Condition {
+func (v poolView) evaluate(t *v1alpha1.Tenant, version proxystate.Version, p *proxystate.Proxy) metav1.Condition {
 	const unavailable = v1alpha1.ReasonTunnelUnavailable
 	waiting := unknown(fmt.Sprintf("Proxy %s has not reported on the tunnel yet.", p.Name))
 	if v.class.Status.Tunnel == nil {
 		return waiting
 	}
 
-	need := ack.Vector{ack.Tenants: version, ack.Classes: versionOf(v.class)}
+	need := proxystate.Vector{proxystate.Tenants: version, proxystate.Classes: versionOf(v.class)}
 	unreachable, complete := p.UnreachableConnectors(t.NamespaceName(), need)
 	var reachable []int32
 	for _, c := range connectorsOf(t) {
@@ -87,7 +87,7 @@ func (v poolView) evaluate(t *v1alpha1.Tenant, version ack.Version, p *ack.Proxy
 			"Check the fairlead-connector Pods, and allow outbound UDP from the cluster to %s.", p.Name, peers[at].Endpoint)
 	case !complete:
 		return waiting
-	case len(reachable) < tunnel.Lanes:
+	case len(reachable) < tunneladdr.Lanes:
 		message := fmt.Sprintf("Only one connector answers proxy %s. Check the Pod fairlead-connector-%d.", p.Name, 1-reachable[0])
 		return metav1.Condition{Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonConnectorUnreachable, Message: message}
 	}
@@ -98,7 +98,7 @@ func (v poolView) evaluate(t *v1alpha1.Tenant, version ack.Version, p *ack.Proxy
 	}
 }
 
-func (v poolView) whyNoEndpoint(p *ack.Proxy) string {
+func (v poolView) whyNoEndpoint(p *proxystate.Proxy) string {
 	if len(p.Addresses)+len(p.Links) == 0 {
 		return fmt.Sprintf("proxy %s has no host address. Ask the hub administrator to set its --address or --tunnel-endpoint.", p.Name)
 	}
@@ -123,7 +123,7 @@ func severity(c metav1.Condition) int {
 
 // down names the tunnel in its message, because LoadBalancers and Routes repeat it.
 func down(reason, format string, args ...any) metav1.Condition {
-	message := diag.Sentence("The tunnel is down: " + fmt.Sprintf(format, args...))
+	message := diagnostic.Sentence("The tunnel is down: " + fmt.Sprintf(format, args...))
 	return metav1.Condition{Status: metav1.ConditionFalse, Reason: reason, Message: message}
 }
 
@@ -142,8 +142,8 @@ func connectorsOf(t *v1alpha1.Tenant) []v1alpha1.TunnelConnector {
 	return t.Status.Tunnel.Connectors
 }
 
-func versionOf(o metav1.Object) ack.Version {
-	version, err := ack.ParseVersion(o.GetResourceVersion())
+func versionOf(o metav1.Object) proxystate.Version {
+	version, err := proxystate.ParseVersion(o.GetResourceVersion())
 	if err != nil {
 		return notWritten
 	}

@@ -12,10 +12,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -41,7 +41,7 @@ type host struct {
 }
 
 func hostOf(p *v1alpha1.Proxy) host {
-	view := ack.NewProxy(p, ack.Observation{})
+	view := proxystate.NewProxy(p, proxystate.Observation{})
 	h := host{
 		name:         p.Name,
 		pool:         p.Spec.Pool,
@@ -126,7 +126,7 @@ func (in *inputs) previousPeers() map[string]v1alpha1.TunnelPeer {
 
 // proxyAddresses keeps the published addresses. New ones derive from the name, so that they survive a lost status.
 func (in *inputs) proxyAddresses(previous map[string]v1alpha1.TunnelPeer) map[string]netip.Addr {
-	block := tunnel.BlockOf(in.aliasRange.Addr())
+	block := tunneladdr.BlockOf(in.aliasRange.Addr())
 	addresses, taken := map[string]netip.Addr{}, sets.New[netip.Addr]()
 	claim := func(name string, a netip.Addr) {
 		if block.Contains(a) && !taken.Has(a) {
@@ -140,10 +140,10 @@ func (in *inputs) proxyAddresses(previous map[string]v1alpha1.TunnelPeer) map[st
 			claim(h.name, a)
 		}
 	}
-	const count = tunnel.LastTargetIndex - tunnel.FirstTargetIndex + 1
+	const count = tunneladdr.LastTargetIndex - tunneladdr.FirstTargetIndex + 1
 	for _, h := range in.hosts {
 		for i := 0; i < count && !addresses[h.name].IsValid(); i++ {
-			claim(h.name, tunnel.Alias(block, tunnel.FirstTargetIndex+(hashOf(h.name)+i)%count))
+			claim(h.name, tunneladdr.Alias(block, tunneladdr.FirstTargetIndex+(hashOf(h.name)+i)%count))
 		}
 	}
 	return addresses
@@ -151,7 +151,7 @@ func (in *inputs) proxyAddresses(previous map[string]v1alpha1.TunnelPeer) map[st
 
 // entryClass returns the class for a pool's entry, or nil. It prefers the current class, the default, and the oldest.
 func (in *inputs) entryClass(current string, classes []*v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass {
-	for _, name := range []string{current, policy.DefaultClass(nil, slices.Values(classes))} {
+	for _, name := range []string{current, tenancy.DefaultClass(nil, slices.Values(classes))} {
 		i := slices.IndexFunc(classes, func(c *v1alpha1.LoadBalancerClass) bool { return c.Name == name })
 		if i >= 0 && len(in.addressPoolsOf(classes[i])) > 0 {
 			return classes[i]
@@ -208,7 +208,7 @@ func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancer
 			Name:     name,
 			Protocol: clusterv1.ProtocolUDP,
 			Port:     number,
-			Backends: []clusterv1.PortBackend{{Selector: map[string]string{labelEntryPort: name}, Port: tunnel.Port, Weight: 1}},
+			Backends: []clusterv1.PortBackend{{Selector: map[string]string{labelEntryPort: name}, Port: tunneladdr.Port, Weight: 1}},
 		})
 		group := newGroup(h, name)
 		p.groups[group.Name] = group
@@ -233,7 +233,7 @@ func hostEndpoints(hosts []host, nat ipam.NAT, previous map[string]v1alpha1.Tunn
 				public, ok = a, true
 			}
 			if ok {
-				endpoints[h.name] = netip.AddrPortFrom(public, tunnel.Port).String()
+				endpoints[h.name] = netip.AddrPortFrom(public, tunneladdr.Port).String()
 				break
 			}
 		}
@@ -246,9 +246,9 @@ func hostEndpoints(hosts []host, nat ipam.NAT, previous map[string]v1alpha1.Tunn
 func firstPort(pools []*v1alpha1.AddressPool, hosts []host) int32 {
 	if slices.ContainsFunc(pools, func(p *v1alpha1.AddressPool) bool { return p.Spec.ExternalLoadBalancer != nil }) ||
 		slices.ContainsFunc(hosts, func(h host) bool { return h.bindsSockets }) {
-		return tunnel.Port + 1
+		return tunneladdr.Port + 1
 	}
-	return tunnel.Port
+	return tunneladdr.Port
 }
 
 func freePort(number int32, taken []clusterv1.Port) int32 {

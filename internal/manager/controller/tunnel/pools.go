@@ -10,7 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -87,16 +87,16 @@ func (r *poolReconciler) read(ctx context.Context) (*inputs, map[string]*v1alpha
 		aliasRange:     r.AliasRange,
 		natOf:          r.NATOf,
 		tenants:        tenants.Items,
-		classes:        slices.SortedFunc(policy.Items(classes.Items), policy.CompareAge[*v1alpha1.LoadBalancerClass]),
-		addressPools:   byName(policy.Items(pools.Items)),
-		entries:        byName(policy.Items(entries.Items)),
-		retiredClasses: beingDeleted(policy.Items(classes.Items)),
-		retiredPools:   beingDeleted(policy.Items(pools.Items)),
+		classes:        slices.SortedFunc(tenancy.Items(classes.Items), tenancy.CompareAge[*v1alpha1.LoadBalancerClass]),
+		addressPools:   byName(tenancy.Items(pools.Items)),
+		entries:        byName(tenancy.Items(entries.Items)),
+		retiredClasses: beingDeleted(tenancy.Items(classes.Items)),
+		retiredPools:   beingDeleted(tenancy.Items(pools.Items)),
 	}
-	for _, p := range slices.SortedFunc(policy.Items(proxies.Items), policy.CompareAge[*v1alpha1.Proxy]) {
+	for _, p := range slices.SortedFunc(tenancy.Items(proxies.Items), tenancy.CompareAge[*v1alpha1.Proxy]) {
 		in.hosts = append(in.hosts, hostOf(p))
 	}
-	return in, byName(policy.Items(groups.Items)), nil
+	return in, byName(tenancy.Items(groups.Items)), nil
 }
 
 // keepUsed keeps entries in the classes and pools whose deletion is blocked anyway, so that a mistake stops no traffic.
@@ -105,8 +105,8 @@ func (r *poolReconciler) keepUsed(ctx context.Context, in *inputs) error {
 	if err := r.client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("listing LoadBalancers: %w", err)
 	}
-	for l := range policy.Items(list.Items) {
-		if policy.IsTunnelEntry(l) {
+	for l := range tenancy.Items(list.Items) {
+		if tenancy.IsTunnelEntry(l) {
 			continue
 		}
 		in.retiredClasses.Delete(l.Spec.ClassName)

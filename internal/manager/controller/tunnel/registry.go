@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	"k8s.io/apimachinery/pkg/types"
@@ -44,10 +45,10 @@ func newRegistry(aliasRange netip.Prefix, tenants []*v1alpha1.Tenant) *registry 
 		blockOf:    map[types.UID]netip.Prefix{},
 		keys:       map[string]types.UID{},
 	}
-	slices.SortFunc(tenants, policy.CompareAge[*v1alpha1.Tenant])
+	slices.SortFunc(tenants, tenancy.CompareAge[*v1alpha1.Tenant])
 	for _, t := range tenants {
 		if t.Status.Tunnel != nil {
-			r.claimBlock(t.UID, policy.AliasBlock(t), time.Time{})
+			r.claimBlock(t.UID, tenancy.AliasBlock(t), time.Time{})
 			r.claimKeys(t.UID, t.Status.Tunnel.Connectors)
 		}
 	}
@@ -73,15 +74,15 @@ func (r *registry) allocate(t *v1alpha1.Tenant, now time.Time) (netip.Prefix, bo
 	if block, ok := r.blockOf[t.UID]; ok {
 		return block, true
 	}
-	if block := policy.AliasBlock(t); r.claimBlock(t.UID, block, now) {
+	if block := tenancy.AliasBlock(t); r.claimBlock(t.UID, block, now) {
 		return block, true
 	}
 
-	start, count := hashOf(t.Name), 1<<(tunnel.BlockBits-r.aliasRange.Bits())
+	start, count := hashOf(t.Name), 1<<(tunneladdr.BlockBits-r.aliasRange.Bits())
 	for i := range count {
 		address := r.aliasRange.Addr().As4()
 		binary.BigEndian.PutUint16(address[:], binary.BigEndian.Uint16(address[:])+uint16((start+i)%count))
-		if block := tunnel.BlockOf(netip.AddrFrom4(address)); r.claimBlock(t.UID, block, now) {
+		if block := tunneladdr.BlockOf(netip.AddrFrom4(address)); r.claimBlock(t.UID, block, now) {
 			return block, true
 		}
 	}
@@ -102,12 +103,12 @@ func (r *registry) release(tenant types.UID, now time.Time) {
 }
 
 // canClaim reports whether no other Tenant and no proxy had one of the keys first.
-func (r *registry) canClaim(tenant types.UID, connectors []v1alpha1.TunnelConnector, proxies []*ack.Proxy) bool {
+func (r *registry) canClaim(tenant types.UID, connectors []v1alpha1.TunnelConnector, proxies []*proxystate.Proxy) bool {
 	return !slices.ContainsFunc(keysOf(connectors), func(key string) bool {
 		if owner, taken := r.keys[key]; taken {
 			return owner != tenant
 		}
-		return slices.ContainsFunc(proxies, func(p *ack.Proxy) bool {
+		return slices.ContainsFunc(proxies, func(p *proxystate.Proxy) bool {
 			return p.Tunnel != nil && p.Tunnel.Keys != nil && (p.Tunnel.Keys.Current == key || p.Tunnel.Keys.Next == key)
 		})
 	})
@@ -146,7 +147,7 @@ func parseConnectors(annotation string) (connectors []v1alpha1.TunnelConnector, 
 
 	slices.SortFunc(connectors, func(a, b v1alpha1.TunnelConnector) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for i, c := range connectors {
-		if c.Ordinal < 0 || c.Ordinal >= tunnel.Lanes || i > 0 && connectors[i-1].Ordinal == c.Ordinal {
+		if c.Ordinal < 0 || c.Ordinal >= tunneladdr.Lanes || i > 0 && connectors[i-1].Ordinal == c.Ordinal {
 			return nil, false
 		}
 	}

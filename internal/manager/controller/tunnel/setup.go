@@ -12,12 +12,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"github.com/prometheus/client_golang/prometheus"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -34,9 +34,9 @@ const byTunnel = "fairlead.dev/tunnel"
 
 // ParseAliasRange parses the flag --tunnel-alias-range. An empty value selects the default.
 func ParseAliasRange(text string) (netip.Prefix, error) {
-	p, err := netip.ParsePrefix(cmp.Or(text, tunnel.DefaultAliasRange))
+	p, err := netip.ParsePrefix(cmp.Or(text, tunneladdr.DefaultAliasRange))
 	isReserved := func(cidr string) bool { return p.Overlaps(netip.MustParsePrefix(cidr)) }
-	if err != nil || !p.Addr().Is4() || p.Bits() >= tunnel.BlockBits ||
+	if err != nil || !p.Addr().Is4() || p.Bits() >= tunneladdr.BlockBits ||
 		slices.ContainsFunc([]string{"0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4"}, isReserved) {
 		return netip.Prefix{}, fmt.Errorf("--tunnel-alias-range must be a unicast IPv4 CIDR of size /15 or larger, not %q", text)
 	}
@@ -113,7 +113,7 @@ func (c Controllers) setupPools(m *setup.Manager) error {
 	all := func(context.Context, client.Object) []reconcile.Request {
 		return []reconcile.Request{setup.Request("", "pools")}
 	}
-	isEntry := predicate.NewPredicateFuncs(func(o client.Object) bool { return policy.IsTunnelEntry(o) })
+	isEntry := predicate.NewPredicateFuncs(func(o client.Object) bool { return tenancy.IsTunnelEntry(o) })
 	peerChanged := predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		before, after := e.ObjectOld.(*v1alpha1.Proxy), e.ObjectNew.(*v1alpha1.Proxy)
 		return !reflect.DeepEqual(hostOf(before), hostOf(after))

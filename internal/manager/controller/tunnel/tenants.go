@@ -12,13 +12,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/policy"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -73,7 +73,7 @@ type tenantState struct {
 	// accepted holds the last keys that counted against keyChanges, so that retrying a write is free.
 	accepted []v1alpha1.TunnelConnector
 	// version is a resource version of the Tenant that has the current status.tunnel.
-	version ack.Version
+	version proxystate.Version
 	// unknownSince is zero while the proxies' reports are complete.
 	unknownSince time.Time
 	// classUnknownSince is the same for each class.
@@ -182,8 +182,8 @@ func (r *tenantReconciler) loadRegistry(ctx context.Context) error {
 	if err := r.reader.List(ctx, list); err != nil {
 		return fmt.Errorf("listing Tenants: %w", err)
 	}
-	r.registry = newRegistry(r.AliasRange, slices.Collect(policy.Items(list.Items)))
-	for t := range policy.Items(list.Items) {
+	r.registry = newRegistry(r.AliasRange, slices.Collect(tenancy.Items(list.Items)))
+	for t := range tenancy.Items(list.Items) {
 		if hasTunnel(t) {
 			r.stateOf(t)
 		}
@@ -248,7 +248,7 @@ func (s *tenantState) isDraining(t *v1alpha1.Tenant, pools []poolView, balancers
 	var longest time.Duration
 	for _, pool := range pools {
 		longest = max(longest, translate.TunnelDrainTimeout(&clusterv1.LoadBalancer{}, pool.class, t)) // For Routes.
-		for l := range policy.Items(balancers) {
+		for l := range tenancy.Items(balancers) {
 			longest = max(longest, translate.TunnelDrainTimeout(l, pool.class, t))
 		}
 	}
@@ -303,7 +303,7 @@ func (r *tenantReconciler) update(ctx context.Context, t *v1alpha1.Tenant, state
 
 // acceptKeys returns the connectors in the annotations of an agent's Lease, or the previous ones and the cause.
 func (s *tenantState) acceptKeys(
-	owners *registry, t *v1alpha1.Tenant, annotations map[string]string, proxies []*ack.Proxy, now time.Time,
+	owners *registry, t *v1alpha1.Tenant, annotations map[string]string, proxies []*proxystate.Proxy, now time.Time,
 ) (connectors []v1alpha1.TunnelConnector, rejection string) {
 	previous := connectorsOf(t)
 	if !owners.claimKeys(t.UID, previous) {
@@ -347,7 +347,7 @@ func (s *tenantState) withGrace(old *metav1.Condition, observed metav1.Condition
 }
 
 // connectedClasses returns the classes for which the tunnel works. Each has its own reportGrace.
-func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version ack.Version, pools []poolView, now time.Time) []string {
+func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version proxystate.Version, pools []poolView, now time.Time) []string {
 	var names []string
 	unknownSince := map[string]time.Time{}
 	for _, pool := range pools {
@@ -402,7 +402,7 @@ func (r *tenantReconciler) recordEvent(t *v1alpha1.Tenant, c metav1.Condition) {
 	case v1alpha1.ReasonTunnelConnected, v1alpha1.ReasonWaitingForConnectors:
 		r.events.Event(t, "Normal", c.Reason, c.Message)
 	default:
-		r.events.Event(t, "Warning", c.Reason, diag.Shorten(c.Message, conditions.MaxMessage))
+		r.events.Event(t, "Warning", c.Reason, diagnostic.Shorten(c.Message, conditions.MaxMessage))
 	}
 }
 
@@ -419,26 +419,26 @@ func (r *tenantReconciler) poolsOf(ctx context.Context, t *v1alpha1.Tenant) ([]p
 	}
 
 	allowed, used := sets.New[string](), sets.New[string]()
-	for class := range policy.Items(classes.Items) {
+	for class := range tenancy.Items(classes.Items) {
 		if class.Spec.Proxy != nil && t.AllowsClass(class.Name) {
 			allowed.Insert(class.Name)
 		}
 	}
-	for l := range policy.Items(balancers.Items) {
+	for l := range tenancy.Items(balancers.Items) {
 		used.Insert(l.Spec.ClassName)
 	}
-	for route := range policy.Items(routes.Items) {
+	for route := range tenancy.Items(routes.Items) {
 		used.Insert(route.Spec.ClassName)
 	}
 	used = used.Intersection(allowed)
-	if name := policy.DefaultClass(t, policy.Items(classes.Items)); len(used) == 0 && allowed.Has(name) {
+	if name := tenancy.DefaultClass(t, tenancy.Items(classes.Items)); len(used) == 0 && allowed.Has(name) {
 		used.Insert(name)
 	} else if len(used) == 0 {
 		used = allowed
 	}
 
 	var pools []poolView
-	for class := range policy.Items(classes.Items) {
+	for class := range tenancy.Items(classes.Items) {
 		if !used.Has(class.Name) {
 			continue
 		}

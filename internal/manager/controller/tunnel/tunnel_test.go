@@ -10,10 +10,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
-	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/tunnel"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -59,7 +60,7 @@ func TestBlocksAreUniqueAndQuarantined(t *testing.T) {
 func TestTenantCannotCopyOrChurnKeys(t *testing.T) {
 	victim, attacker := testTenant("z", "", testConnectors(10)...), testTenant("a", "", testConnectors(20)...)
 	r := newRegistry(netip.Prefix{}, []*v1alpha1.Tenant{victim, attacker})
-	proxies := []*ack.Proxy{{Tunnel: &v1alpha1.ProxyTunnel{Keys: &testConnectors(30)[0].Keys}}}
+	proxies := []*proxystate.Proxy{{Tunnel: &v1alpha1.ProxyTunnel{Keys: &testConnectors(30)[0].Keys}}}
 	state, now := newTenantState(attacker), time.Now()
 	accepts := func(key string) bool {
 		value := fmt.Sprintf(`[{"ordinal":0,"keys":{"current":%q,"next":%q}}]`, testKey(20), key)
@@ -92,32 +93,32 @@ func TestConditionNamesTheCause(t *testing.T) {
 	class.Status.Tunnel = &v1alpha1.ClassTunnel{
 		Proxies: []v1alpha1.TunnelPeer{{Name: "p", Keys: &v1alpha1.TunnelKeys{}, Endpoint: "192.0.2.1:7981"}},
 	}
-	misses := func(ordinals ...int32) func(*ack.Proxy) {
-		return func(p *ack.Proxy) {
+	misses := func(ordinals ...int32) func(*proxystate.Proxy) {
+		return func(p *proxystate.Proxy) {
 			p.Reports = map[string]*v1alpha1.ProxyReport{"a": {UnreachableConnectors: ordinals}}
 		}
 	}
 	for name, tc := range map[string]struct {
-		change func(*ack.Proxy)
+		change func(*proxystate.Proxy)
 		status metav1.ConditionStatus
 		text   string
 	}{
 		"connected":        {misses(), "True", "both"},
 		"one connector":    {misses(1), "True", "fairlead-connector-1"},
 		"blocked":          {misses(0, 1), "False", "192.0.2.1:7981"},
-		"error":            {func(p *ack.Proxy) { p.Tunnel.Error = "no module" }, "False", "no module"},
-		"old proxy":        {func(p *ack.Proxy) { p.Tunnel = nil }, "False", "upgrade"},
-		"late report":      {func(p *ack.Proxy) { p.ReportsCurrent = false }, "Unknown", "has not reported"},
-		"failed report":    {func(p *ack.Proxy) { p.UnconfirmedNamespaces = []string{"a"} }, "Unknown", "has not reported"},
-		"keys not applied": {func(p *ack.Proxy) { p.Applied[ack.Tenants] = 4 }, "Unknown", "has not reported"},
-		"no proxy":         {func(p *ack.Proxy) { p.Live = false }, "Unknown", "No proxy"},
+		"error":            {func(p *proxystate.Proxy) { p.Tunnel.Error = "no module" }, "False", "no module"},
+		"old proxy":        {func(p *proxystate.Proxy) { p.Tunnel = nil }, "False", "upgrade"},
+		"late report":      {func(p *proxystate.Proxy) { p.ReportsCurrent = false }, "Unknown", "has not reported"},
+		"failed report":    {func(p *proxystate.Proxy) { p.UnconfirmedNamespaces = []string{"a"} }, "Unknown", "has not reported"},
+		"keys not applied": {func(p *proxystate.Proxy) { p.Applied[proxystate.Tenants] = 4 }, "Unknown", "has not reported"},
+		"no proxy":         {func(p *proxystate.Proxy) { p.Live = false }, "Unknown", "No proxy"},
 	} {
-		p := &ack.Proxy{
+		p := &proxystate.Proxy{
 			Name: "p", Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
-			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: ack.Vector{ack.Tenants: 5, ack.Classes: 5},
+			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: proxystate.Vector{proxystate.Tenants: 5, proxystate.Classes: 5},
 		}
 		tc.change(p)
-		got := evaluate(testTenant("a", "", testConnectors(1)...), 5, []poolView{{class: class, proxies: []*ack.Proxy{p}}})
+		got := evaluate(testTenant("a", "", testConnectors(1)...), 5, []poolView{{class: class, proxies: []*proxystate.Proxy{p}}})
 		if got.Status != tc.status || !strings.Contains(got.Message, tc.text) {
 			t.Errorf("%s: got %s %q, want %s with %q", name, got.Status, got.Message, tc.status, tc.text)
 		}
@@ -126,7 +127,7 @@ func TestConditionNamesTheCause(t *testing.T) {
 
 func testInputs() *inputs {
 	in := &inputs{
-		aliasRange:   netip.MustParsePrefix(tunnel.DefaultAliasRange),
+		aliasRange:   netip.MustParsePrefix(tunneladdr.DefaultAliasRange),
 		natOf:        func(string) ipam.NAT { return ipam.NAT{} },
 		tenants:      []v1alpha1.Tenant{*testTenant("a", "240.1.0.0/16")},
 		classes:      []*v1alpha1.LoadBalancerClass{proxytest.Class()},
@@ -202,9 +203,9 @@ func TestFailureAffectsOnlyItsPool(t *testing.T) {
 		class.Status.Tunnel = &v1alpha1.ClassTunnel{
 			Proxies: []v1alpha1.TunnelPeer{{Name: name, Keys: &v1alpha1.TunnelKeys{}, Endpoint: "192.0.2.1:7981"}},
 		}
-		return poolView{class: class, proxies: []*ack.Proxy{{
+		return poolView{class: class, proxies: []*proxystate.Proxy{{
 			Name: name, Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
-			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: ack.Vector{ack.Tenants: 5, ack.Classes: 5},
+			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: proxystate.Vector{proxystate.Tenants: 5, proxystate.Classes: 5},
 			Reports: map[string]*v1alpha1.ProxyReport{"a": {UnreachableConnectors: unreachable}},
 		}}}
 	}

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/ipam"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -143,7 +143,7 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, p); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	reason := fmt.Sprintf("The proxy still runs a configuration from before the hub was restored or replaced. Other proxies now serve some of its addresses for different LoadBalancers: %s.", diag.List(addresses, 3))
+	reason := fmt.Sprintf("The proxy still runs a configuration from before the hub was restored or replaced. Other proxies now serve some of its addresses for different LoadBalancers: %s.", diagnostic.List(addresses, 3))
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
 	if err != nil || !wrote {
 		return err

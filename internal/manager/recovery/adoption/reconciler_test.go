@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -44,7 +44,7 @@ func TestFailedAddressDoesNotBlockOthers(t *testing.T) {
 		if cause != "" {
 			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: cause}}
 		} else {
-			p.Status.AppliedResourceVersions = v1alpha1.ResourceVersions{ack.Addresses: "999999"}
+			p.Status.AppliedResourceVersions = v1alpha1.ResourceVersions{proxystate.Addresses: "999999"}
 		}
 		return p
 	}
@@ -76,7 +76,7 @@ func TestFailedAddressDoesNotBlockOthers(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	tracker := proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now})
 	alloc := allocator.New(allocator.Options{
-		Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true }, OutOfSync: tracker.OutOfSync,
+		Logger: log, Client: hub, Reader: hub, Applied: func(string, proxystate.Version) bool { return true }, OutOfSync: tracker.OutOfSync,
 		PoolsOf: func(string) []string { return []string{"public"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
 	all, err := ipam.ParseRange("192.0.2.0/29")

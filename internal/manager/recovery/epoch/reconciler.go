@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -118,7 +118,7 @@ func (r *Reconciler) listTenants(ctx context.Context) ([]v1alpha1.Tenant, error)
 
 // currentEpoch returns the proxies in use and the hub's epoch. known is the epoch of a Tenant that
 // the caller has read, which can be newer than r.highestEpoch.
-func (r *Reconciler) currentEpoch(ctx context.Context, known int64) ([]*ack.Proxy, int64, error) {
+func (r *Reconciler) currentEpoch(ctx context.Context, known int64) ([]*proxystate.Proxy, int64, error) {
 	highest, err := r.highestEpoch.Get(func() (highest int64, err error) {
 		tenants, err := r.listTenants(ctx)
 		for i := range tenants {
@@ -134,9 +134,9 @@ func (r *Reconciler) currentEpoch(ctx context.Context, known int64) ([]*ack.Prox
 	if err != nil {
 		return nil, 0, err
 	}
-	proxies := slices.DeleteFunc(r.Tracker.All(), func(p *ack.Proxy) bool { return !inUse(p.Pool) })
+	proxies := slices.DeleteFunc(r.Tracker.All(), func(p *proxystate.Proxy) bool { return !inUse(p.Pool) })
 	r.waits.observeProxies(proxies)
-	return proxies, ack.CurrentEpoch([]int64{highest, known}, proxies), nil
+	return proxies, proxystate.CurrentEpoch([]int64{highest, known}, proxies), nil
 }
 
 // Reconcile updates two counters in a Tenant's status. hubEpoch increases when the hub is restored
@@ -157,7 +157,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	next := t.DeepCopy()
 	next.Status.HubEpoch = current
-	next.Status.AgentEpoch = ack.AgentEpoch(t.Status.AgentEpoch, current, agent.epoch)
+	next.Status.AgentEpoch = proxystate.AgentEpoch(t.Status.AgentEpoch, current, agent.epoch)
 	requeueAfter := time.Duration(0)
 	if waits := next.Status.AgentEpoch < current; waits && t.DeletionTimestamp == nil {
 		if requeueAfter, err = r.waitForAgent(ctx, t, agent, next, proxies); err != nil {
@@ -187,7 +187,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // waitForAgent sets and enforces the deadline by which the agent must resynchronize after the hub
 // was restored from a backup. next is the copy of t whose status the caller writes. Once the
 // deadline has passed, waitForAgent gives up and marks the agent as resynchronized in next.
-func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
+func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*proxystate.Proxy) (requeueAfter time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
 	raised := next.Status.HubEpoch > t.Status.HubEpoch

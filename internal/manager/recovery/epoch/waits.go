@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -34,7 +34,7 @@ func newWaitTracker() waitTracker {
 
 // observeProxies remembers which proxies have detected a hub restore. A proxy that has not renewed
 // its Lease yet is ignored, because its Proxy status may come from the backup.
-func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
+func (w *waitTracker) observeProxies(proxies []*proxystate.Proxy) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := map[string]int64{}
@@ -53,7 +53,7 @@ func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
 
 // restarted reports whether an apparently new hub restore is only the previous one, reported again
 // by proxies that restarted. The caller must hold w.mu.
-func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted bool) {
+func (w *waitTracker) restarted(hubEpoch int64, proxies []*proxystate.Proxy) (restarted bool) {
 	for _, p := range proxies {
 		if p.OutOfService || p.HubChanged == "" || p.Epoch < hubEpoch {
 			continue
@@ -72,7 +72,7 @@ func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted
 // Each newly reported restore normally gives the agent a new deadline for resynchronizing.
 // observeTenant returns true if the existing deadline must stay instead, because the agent has been
 // down the whole time and restarted proxies are merely reporting the same restore again.
-func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (keepDeadline bool) {
+func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*proxystate.Proxy) (keepDeadline bool) {
 	until := t.Annotations[v1alpha1.AnnotationRetainUntil]
 	w.mu.Lock()
 	defer w.mu.Unlock()

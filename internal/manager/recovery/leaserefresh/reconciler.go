@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -48,11 +48,11 @@ func (r *Reconciler) EnqueueUnverified() {
 	}
 }
 
-func needsRenewal(p *ack.Proxy) bool { return p.Unverified() && !p.OutOfService }
+func needsRenewal(p *proxystate.Proxy) bool { return p.Unverified() && !p.OutOfService }
 
 // Reconcile asks a proxy to renew its Lease, unless the proxy has done so since it was enqueued.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	if !slices.ContainsFunc(r.Tracker.All(), func(p *ack.Proxy) bool { return p.Name == req.Name && needsRenewal(p) }) {
+	if !slices.ContainsFunc(r.Tracker.All(), func(p *proxystate.Proxy) bool { return p.Name == req.Name && needsRenewal(p) }) {
 		return reconcile.Result{}, nil
 	}
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: req.Name}}

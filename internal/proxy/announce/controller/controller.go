@@ -28,9 +28,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/announce/dhcp"
@@ -38,7 +38,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -636,7 +636,7 @@ func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.P
 func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 	condition := metav1.Condition{Type: v1alpha1.ConditionAnnouncing, Status: metav1.ConditionFalse}
 	for _, l := range c.dhcp.Leases() {
-		l.Error = diag.Truncate(l.Error, 500)
+		l.Error = diagnostic.Truncate(l.Error, 500)
 		status.DHCPLeases = append(status.DHCPLeases, l.DHCPLease)
 	}
 	s, failure := c.coordinator.Status(), c.failure.Load()
@@ -646,7 +646,7 @@ func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 	case s == nil:
 		condition.Reason, condition.Message = v1alpha1.ReasonAnnouncementFailed, *failure
 	case s.Problem.Reason != "":
-		condition.Reason, condition.Message = s.Problem.Reason, diag.Truncate(s.Problem.Message, 1024)
+		condition.Reason, condition.Message = s.Problem.Reason, diagnostic.Truncate(s.Problem.Message, 1024)
 	case s.Drained:
 		condition.Reason, condition.Message = v1alpha1.ReasonProxyDraining, "the proxy announces no addresses because spec.draining is set"
 	default:

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (

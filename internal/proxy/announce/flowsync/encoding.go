@@ -5,7 +5,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // A list is a sequence of groups. A group has a protocol, a frontend, a target, the number of clients, and

@@ -17,7 +17,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 // Options configures an Exchange.

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Status is a proxy's fitness to announce. From Ready to Draining, a lower value is preferred, and

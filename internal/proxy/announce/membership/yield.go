@@ -18,7 +18,7 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const (

@@ -4,10 +4,10 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -27,10 +27,10 @@ const (
 // reportBlocked records events on a Cluster that waits for something that will not happen by itself.
 func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, plan rules.Plan) {
 	if cause := blockedCause(c, control, f, plan); cause != "" {
-		r.recordEvent(c, "Warning", EventEndpointBlocked, diag.Sentence(cause))
+		r.recordEvent(c, "Warning", EventEndpointBlocked, diagnostic.Sentence(cause))
 	}
 	if cause := missingPortCause(c, control, f.primary); cause != "" {
-		r.recordEvent(c, "Warning", EventPortMissing, diag.Sentence(cause))
+		r.recordEvent(c, "Warning", EventPortMissing, diagnostic.Sentence(cause))
 	}
 }
 
@@ -52,14 +52,14 @@ func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *l
 		return ""
 	}
 
-	hasClass := lifecycle.RequestedClass(c.GetAnnotations(), control.Annotations()) != ""
+	hasClass := targetstate.RequestedClass(c.GetAnnotations(), control.Annotations()) != ""
 	switch {
 	case hasClass, contract.Endpoint(c).IsComplete():
 		return ""
 	case f.rejection != "":
 		return f.rejection
 	case f.conflict != "":
-		return f.conflict + ": choose another name with the annotation " + lifecycle.NameAnnotation
+		return f.conflict + ": choose another name with the annotation " + targetstate.NameAnnotation
 	case f.named != "" && !f.exists:
 		return fmt.Sprintf("the Cluster waits for LoadBalancer %s, which does not exist: create it, or set the annotation %s to have it created",
 			f.named, clusterv1.ClassAnnotation)
@@ -91,7 +91,7 @@ func missingPortCause(c *unstructured.Unstructured, control contract.Reference, 
 	}
 	return fmt.Sprintf("nodes cannot join through LoadBalancer %s: add %s to its spec.ports, "+
 		"or list the ports that the control plane needs in the Cluster annotation %s",
-		l.Name, diag.List(missing, 8), clusterv1.AdditionalPortsAnnotation)
+		l.Name, diagnostic.List(missing, 8), clusterv1.AdditionalPortsAnnotation)
 }
 
 // servingFailure returns the message of the first condition that keeps l from being served and is

@@ -3,8 +3,8 @@ package clusterendpoint
 import (
 	"context"
 
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -36,7 +36,7 @@ func (r *Reconciler) GetClusterInfo(ctx context.Context, key types.NamespacedNam
 	if o := control.Object; o != nil {
 		out.Deleting = out.Deleting || o.GetDeletionTimestamp() != nil
 	}
-	out.LoadBalancerName = lifecycle.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
+	out.LoadBalancerName = targetstate.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
 	return out, nil
 }
 

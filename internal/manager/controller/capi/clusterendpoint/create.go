@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -36,7 +36,7 @@ const (
 func (r *Reconciler) ensureLoadBalancer(
 	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, requested rules.HostPort,
 ) error {
-	class := lifecycle.RequestedClass(c.GetAnnotations(), control.Annotations())
+	class := targetstate.RequestedClass(c.GetAnnotations(), control.Annotations())
 	if class == "" {
 		return nil
 	}
@@ -44,10 +44,10 @@ func (r *Reconciler) ensureLoadBalancer(
 	named := f.named
 	switch {
 	case f.rejection != "":
-		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(f.rejection))
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(f.rejection))
 		return nil
 	case f.conflict != "":
-		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(f.conflict+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(f.conflict+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
@@ -61,7 +61,7 @@ func (r *Reconciler) ensureLoadBalancer(
 
 	ports, err := additionalPorts(c, control)
 	if err != nil {
-		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(err.Error()))
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(err.Error()))
 		return nil
 	}
 
@@ -69,7 +69,7 @@ func (r *Reconciler) ensureLoadBalancer(
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
-			r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(err.Error()))
+			r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(err.Error()))
 		}
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -46,7 +46,7 @@ func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
 		events  string
 	}{
 		"default name":           {[]client.Object{clusterWith("", 0, withClass("edge"))}, "my-cluster-api edge 6443→6443 none []", EventCreated},
-		"custom name":            {[]client.Object{clusterWith("", 0, withClass("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
+		"custom name":            {[]client.Object{clusterWith("", 0, withClass("edge", targetstate.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
 		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, withClass("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventCreated},
 		"custom API server port": {[]client.Object{clusterWith("", 0, withClass("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventCreated},
 		"the Cluster's address is requested": {

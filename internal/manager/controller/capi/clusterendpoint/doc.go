@@ -1,5 +1,5 @@
 // Package clusterendpoint sets the control plane endpoint of Cluster API Clusters from their
-// ClusterEndpoints and LoadBalancers. Package internal/capi/endpoint makes the decisions. This
+// ClusterEndpoints and LoadBalancers. Package internal/model/capi/endpoint makes the decisions. This
 // package gathers their inputs and then writes, in order:
 //
 //   - the generated ClusterEndpoint, which mirrors the Cluster's endpoint

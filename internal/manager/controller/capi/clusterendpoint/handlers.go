@@ -4,7 +4,7 @@ import (
 	"context"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -50,7 +50,7 @@ func (r *Reconciler) MapLoadBalancer(_ context.Context, o client.Object) []recon
 		out = append(out, reconcile.Request{NamespacedName: types.NamespacedName{Namespace: l.Namespace, Name: cluster}})
 	}
 	hasCondition := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil
-	if name := lifecycle.ClusterName(l); name != "" && (l.Spec.Role != clusterv1.RoleWorkload || hasCondition) {
+	if name := targetstate.ClusterName(l); name != "" && (l.Spec.Role != clusterv1.RoleWorkload || hasCondition) {
 		add(name)
 	}
 	r.mu.Lock()

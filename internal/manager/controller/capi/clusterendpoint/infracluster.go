@@ -6,9 +6,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -35,7 +35,7 @@ func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rule
 	case infra.Object == nil:
 		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s. If the object does not exist, create it. Otherwise, %s lacks permission to read it: %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACFix)
 	case at >= 0:
-		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
+		out.Reason, out.Message = p.Problems[at].Reason, diagnostic.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.PolicySelfManaged {
 			return out, 0 // This kind of InfraCluster always sets its own endpoint, so there is nothing to poll for.
 		}

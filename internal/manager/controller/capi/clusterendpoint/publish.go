@@ -10,12 +10,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/translate"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -64,7 +64,7 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 	out := &loadBalancerSet{named: named}
 	for i := range list.Items {
 		l := &list.Items[i]
-		controlPlane := lifecycle.ClusterName(l)
+		controlPlane := targetstate.ClusterName(l)
 		out.exists = out.exists || l.Name == named
 		switch {
 		case controlPlane != "" && controlPlane != cluster.Name:
@@ -73,7 +73,7 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 			}
 		case controlPlane == "" && l.Name != named:
 		case l.DeletionTimestamp != nil:
-		case lifecycle.RoleOf(l, named) == clusterv1.RoleControlPlane:
+		case targetstate.RoleOf(l, named) == clusterv1.RoleControlPlane:
 			out.controlPlane = append(out.controlPlane, l.DeepCopy())
 		default:
 			out.roleUnknown = out.roleUnknown || l.Spec.Role == "" && named == ""
@@ -214,7 +214,7 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
 	}
 	no := func(reason, message string) metav1.Condition {
-		return cond(metav1.ConditionFalse, reason, diag.Sentence(message))
+		return cond(metav1.ConditionFalse, reason, diagnostic.Sentence(message))
 	}
 	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
 		return x.Source == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Source == "" && x.Reason == rules.ReasonEndpointIncomplete

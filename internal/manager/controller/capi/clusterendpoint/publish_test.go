@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,7 +26,7 @@ const lbName = "my-cluster-control-plane-lb"
 
 // withLBName annotates an object to select lbName as its control plane LoadBalancer.
 func withLBName(o *unstructured.Unstructured) {
-	o.SetAnnotations(map[string]string{lifecycle.NameAnnotation: lbName})
+	o.SetAnnotations(map[string]string{targetstate.NameAnnotation: lbName})
 }
 
 // newLoadBalancer returns a LoadBalancer of the test Cluster with a UDP and a TCP port.

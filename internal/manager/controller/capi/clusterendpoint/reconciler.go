@@ -10,12 +10,12 @@ import (
 	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -110,7 +110,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	named := lifecycle.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
+	named := targetstate.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
 	r.indexLoadBalancer(req.NamespacedName, named)
 	lbs, err := r.listLoadBalancers(ctx, req.NamespacedName, named, contract.Endpoint(c))
 	if err != nil {
@@ -285,21 +285,21 @@ func surfacedCondition(
 	})
 	switch {
 	case input.Equivalent(current) && input.Generated && legacy >= 0:
-		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonLegacyEndpoint, diag.Sentence(p.Problems[legacy].Message)
+		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonLegacyEndpoint, diagnostic.Sentence(p.Problems[legacy].Message)
 	case input.Equivalent(current) && input.ServiceProblem == nil:
 		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, resolved[e.Name].note
 	case !input.Generated && p.Primary != "" && p.Primary != e.Name:
 		out.Reason, out.Message = clusterv1.ReasonNotPrimary,
 			fmt.Sprintf("The Cluster uses the primary ClusterEndpoint %s instead.", p.Primary)
 	case len(relevant) > 0:
-		out.Reason, out.Message = relevant[0].Reason, diag.Sentence(relevant[0].Message)
+		out.Reason, out.Message = relevant[0].Reason, diagnostic.Sentence(relevant[0].Message)
 	case input.ServiceProblem != nil && p.Primary == e.Name:
-		out.Reason, out.Message = input.ServiceProblem.Reason, diag.Sentence(input.ServiceProblem.Message)
+		out.Reason, out.Message = input.ServiceProblem.Reason, diagnostic.Sentence(input.ServiceProblem.Message)
 		if current.IsComplete() {
 			out.Message += fmt.Sprintf(" The Cluster keeps %s as its endpoint.", current)
 		}
 	case p.WaitReason != "":
-		out.Reason, out.Message = clusterv1.ReasonPending, diag.Sentence(p.WaitReason)
+		out.Reason, out.Message = clusterv1.ReasonPending, diagnostic.Sentence(p.WaitReason)
 	default:
 		out.Reason, out.Message = clusterv1.ReasonPending, "Waiting for the Cluster's control plane endpoint to be set."
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"

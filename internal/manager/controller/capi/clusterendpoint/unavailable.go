@@ -7,7 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -34,7 +34,7 @@ func (r *Reconciler) ReportUnavailable(ctx context.Context, reason, message stri
 		switch {
 		case l.DeletionTimestamp != nil, cond != nil && cond.Status == metav1.ConditionTrue:
 			continue
-		case l.Spec.Role == clusterv1.RoleControlPlane && lifecycle.ClusterName(l) != "", l.Spec.Role == "" && named[client.ObjectKeyFromObject(l)]:
+		case l.Spec.Role == clusterv1.RoleControlPlane && targetstate.ClusterName(l) != "", l.Spec.Role == "" && named[client.ObjectKeyFromObject(l)]:
 			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionEndpointPublished, metav1.ConditionUnknown, reason, message)
 		default:
 			meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
@@ -63,7 +63,7 @@ func (r *Reconciler) namedByClusters(ctx context.Context) (map[types.NamespacedN
 	out := map[types.NamespacedName]bool{}
 	for i := range list.Items {
 		c := &list.Items[i]
-		if name := lifecycle.ControlPlaneLoadBalancerName(c.Name, c.Annotations, nil); name != "" {
+		if name := targetstate.ControlPlaneLoadBalancerName(c.Name, c.Annotations, nil); name != "" {
 			out[types.NamespacedName{Namespace: c.Namespace, Name: name}] = true
 		}
 	}

@@ -10,16 +10,16 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterendpoint"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -49,7 +49,7 @@ func (r *Reconciler) finalize(ctx context.Context, l *clusterv1.LoadBalancer, cl
 		if blocker != "" {
 			requeue.RequeueAfter = pollInterval
 			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionTargetsSynced, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused,
-				diag.Sentence(fmt.Sprintf("%s cannot remove this LoadBalancer's annotations and TargetGroups yet: %s", r.component().Name, blocker)))
+				diagnostic.Sentence(fmt.Sprintf("%s cannot remove this LoadBalancer's annotations and TargetGroups yet: %s", r.component().Name, blocker)))
 		}
 	}
 	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil || requeue.RequeueAfter > 0 {
@@ -98,7 +98,7 @@ func (r *Reconciler) possibleRestoreReason() string {
 	if r.RemoteHub != nil {
 		return "the LoadBalancer is missing, but may reappear if this cluster is being restored from a backup"
 	}
-	if t := ack.FindBlockers(r.ProxyTracker.All()); t.NoneReported {
+	if t := proxystate.FindBlockers(r.ProxyTracker.All()); t.NoneReported {
 		return "the LoadBalancer is missing and no proxy has reported yet, so a restore of the hub from a backup may be in progress"
 	}
 	return ""
@@ -118,8 +118,8 @@ func (r *Reconciler) recentlyMissing(lbKey types.NamespacedName) bool {
 
 // annotatedKinds returns the kinds (Machine, Node) whose objects still have annotations for the
 // LoadBalancer. The kind passed as except is not checked.
-func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedName, except rules.Kind) (out []rules.Kind, _ error) {
-	for _, kind := range rules.Kinds() {
+func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedName, except targetstate.Kind) (out []targetstate.Kind, _ error) {
+	for _, kind := range targetstate.Kinds() {
 		if kind == except || r.watched(kind).Empty() {
 			continue
 		}
@@ -134,7 +134,7 @@ func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedN
 	return out, nil
 }
 
-func isAnnotated(kind rules.Kind, lbKey types.NamespacedName, o object) bool {
+func isAnnotated(kind targetstate.Kind, lbKey types.NamespacedName, o object) bool {
 	key := kind.Key(lbKey.Namespace, lbKey.Name)
 	return kind.HasHook(o.Annotations, key) || kind.StateIn(o.Annotations, key) != ""
 }
@@ -142,7 +142,7 @@ func isAnnotated(kind rules.Kind, lbKey types.NamespacedName, o object) bool {
 // cleanup removes a LoadBalancer's annotations from Machines and Nodes and then deletes its
 // TargetGroups. kind is its target kind, or empty if unknown. The result explains why the cleanup
 // is incomplete, or is empty.
-func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, kind rules.Kind, observer backend.TargetObserver) (string, error) {
+func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, kind targetstate.Kind, observer backend.TargetObserver) (string, error) {
 	if reason := observer.State().CleanupBlocked; reason != "" {
 		return reason, nil
 	}
@@ -155,12 +155,12 @@ func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, ki
 		return "", err
 	}
 	for _, g := range groups {
-		kinds = append(kinds, rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]))
+		kinds = append(kinds, targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]))
 	}
 	if kind == "" && len(kinds) == 0 {
-		kind = rules.Machines // Check Machines anyway, because a leftover hook would block their deletion.
+		kind = targetstate.Machines // Check Machines anyway, because a leftover hook would block their deletion.
 	}
-	for _, k := range rules.Kinds() {
+	for _, k := range targetstate.Kinds() {
 		if k != kind && !slices.Contains(kinds, k) {
 			continue
 		}
@@ -181,7 +181,7 @@ func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, ki
 // If a deleted Machine still gets traffic, its deletion hook is removed after half of MaxWait.
 //
 // The snapshot v must come from uncached reads.
-func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kinds []rules.Kind) error {
+func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kinds []targetstate.Kind) error {
 	if v.Shared.FrozenReason != "" {
 		return nil
 	}
@@ -201,9 +201,9 @@ func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kind
 
 // removeAnnotations removes a LoadBalancer's annotations from all Machines or Nodes, except those
 // for which keep returns true. If it has to skip other objects, it returns the reason.
-func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.NamespacedName, kind rules.Kind, keep func(object) bool) (string, error) {
+func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.NamespacedName, kind targetstate.Kind, keep func(object) bool) (string, error) {
 	if r.watched(kind).Empty() {
-		if kind == rules.Machines {
+		if kind == targetstate.Machines {
 			switch served, err := r.Clusters.ServedKind("Machine"); {
 			case err != nil:
 				return "", err
@@ -222,7 +222,7 @@ func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.Namespac
 	var failed []error
 	for i := range objects {
 		m := &objects[i]
-		want := kind.Annotate(m.Annotations, kind.Key(lbKey.Namespace, lbKey.Name), rules.Decision{}, "", m.Deleting)
+		want := kind.Annotate(m.Annotations, kind.Key(lbKey.Namespace, lbKey.Name), targetstate.Decision{}, "", m.Deleting)
 		if maps.Equal(want, m.Annotations) || keep(*m) {
 			continue
 		}
@@ -242,13 +242,13 @@ func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.Namespac
 	if len(failed) > 0 {
 		return "", failed[0] // Return one error so that callers can test for Conflict or Forbidden.
 	}
-	return diag.List(paused, 3), nil
+	return diagnostic.List(paused, 3), nil
 }
 
 // pauseReason returns why a Machine must not be modified now, or "" if it may be. The found map
 // caches Cluster lookups between calls.
-func (r *Reconciler) pauseReason(ctx context.Context, namespace string, kind rules.Kind, m *object, found map[string]clusterendpoint.ClusterInfo) (string, error) {
-	if kind == rules.Nodes {
+func (r *Reconciler) pauseReason(ctx context.Context, namespace string, kind targetstate.Kind, m *object, found map[string]clusterendpoint.ClusterInfo) (string, error) {
+	if kind == targetstate.Nodes {
 		return "", nil
 	}
 	c, known := found[m.Cluster()]

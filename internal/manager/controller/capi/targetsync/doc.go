@@ -1,5 +1,5 @@
 // Package targetsync keeps a LoadBalancer's TargetGroups in sync with the Cluster API Machines or
-// hub Nodes that it selects. Packages internal/capi/machines and internal/lifecycle compute
+// hub Nodes that it selects. Packages internal/model/capi/machines and internal/model/targetstate compute
 // the plan. If cached data shows that a change is needed, the reconciler plans again with uncached
 // reads, so that a stale cache never removes a target. It then writes, in order:
 //

@@ -8,11 +8,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
@@ -46,7 +46,7 @@ func (r *Reconciler) onProxyChange(c proxytracker.Change) {
 }
 
 // proxyFingerprint encodes the names and liveness of proxies for change detection.
-func proxyFingerprint(proxies []*ack.Proxy) string {
+func proxyFingerprint(proxies []*proxystate.Proxy) string {
 	var out strings.Builder
 	for _, p := range proxies {
 		fmt.Fprintf(&out, "%s %t %t %t %t\n", p.Name, p.Live, p.OutOfService, p.Reported, p.Frozen())
@@ -63,23 +63,23 @@ func Manages(l *clusterv1.LoadBalancer) bool {
 // MapMachine returns reconcile requests for the LoadBalancers that may select a Machine, and for
 // those named in the Machine's annotations, even if those LoadBalancers no longer exist.
 func (r *Reconciler) MapMachine(ctx context.Context, o client.Object) []reconcile.Request {
-	return append(r.inCluster(ctx, o.GetNamespace(), o.GetLabels()[rules.ClusterNameLabel]), annotationRequests(rules.Machines, o)...)
+	return append(r.inCluster(ctx, o.GetNamespace(), o.GetLabels()[targetstate.ClusterNameLabel]), annotationRequests(targetstate.Machines, o)...)
 }
 
 // MapNode returns requests for the LoadBalancers that select a Node or appear in its annotations.
 func (r *Reconciler) MapNode(ctx context.Context, o client.Object) []reconcile.Request {
 	return append(r.matchingRequests(ctx, "", func(l *clusterv1.LoadBalancer) bool {
-		if translate.KindOf(l) != rules.Nodes {
+		if translate.KindOf(l) != targetstate.Nodes {
 			return false
 		}
-		s, err := rules.Nodes.Selector(l)
+		s, err := targetstate.Nodes.Selector(l)
 		return err == nil && s.Matches(labels.Set(o.GetLabels()))
-	}), annotationRequests(rules.Nodes, o)...)
+	}), annotationRequests(targetstate.Nodes, o)...)
 }
 
 // annotationRequests returns reconcile requests for the LoadBalancers that an object's annotations
 // name.
-func annotationRequests(kind rules.Kind, o client.Object) []reconcile.Request {
+func annotationRequests(kind targetstate.Kind, o client.Object) []reconcile.Request {
 	var out []reconcile.Request
 	for _, key := range kind.LoadBalancersIn(o.GetAnnotations()) {
 		if namespace, name, ok := kind.ParseKey(key, o.GetNamespace()); ok {
@@ -103,7 +103,7 @@ func (r *Reconciler) MapCluster(ctx context.Context, o client.Object) []reconcil
 
 func (r *Reconciler) inCluster(ctx context.Context, namespace, cluster string) []reconcile.Request {
 	return r.matchingRequests(ctx, namespace, func(l *clusterv1.LoadBalancer) bool {
-		name := rules.ClusterName(l)
+		name := targetstate.ClusterName(l)
 		return (translate.TargetsMachines(l) || translate.UnknownKind(l) != "") && (name == "" || name == cluster)
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -29,13 +29,13 @@ func TestNodeChanged(t *testing.T) {
 		}, want: true},
 		"a label":                  {change: func(n *corev1.Node) { n.Labels = map[string]string{"role": "edge"} }, want: true},
 		"disabled annotation":      {change: func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }, want: true},
-		"state annotation removed": {change: func(n *corev1.Node) { delete(n.Annotations, rules.StatusAnnotation) }, want: true},
-		"scale-down taint":         {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: rules.ScaleDownTaint}} }, want: true},
+		"state annotation removed": {change: func(n *corev1.Node) { delete(n.Annotations, targetstate.StatusAnnotation) }, want: true},
+		"scale-down taint":         {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: targetstate.ScaleDownTaint}} }, want: true},
 		"recreated":                {change: func(n *corev1.Node) { n.UID = "2" }, want: true},
 		"deleted":                  {change: func(n *corev1.Node) { n.DeletionTimestamp = &metav1.Time{} }, want: true},
 	} {
 		n := &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: "n", UID: "1", ResourceVersion: "1", Annotations: map[string]string{rules.StatusAnnotation: "ns/api=active"}},
+			ObjectMeta: metav1.ObjectMeta{Name: "n", UID: "1", ResourceVersion: "1", Annotations: map[string]string{targetstate.StatusAnnotation: "ns/api=active"}},
 			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{
 				{Type: corev1.NodeReady, Status: corev1.ConditionTrue}, {Type: corev1.NodeDiskPressure, Status: corev1.ConditionFalse},
 			}},
@@ -65,7 +65,7 @@ func TestMapNode(t *testing.T) {
 	r := &Reconciler{Options: Options{Client: fake.NewClientBuilder().WithScheme(scheme).WithObjects(newLB("blue", "Node", "edge"), newLB("green", "Node", "db"), newLB("groups", "TargetGroup", "edge"), newLB("machines", "Machine", "edge"), all).Build()}}
 	got := map[string]bool{}
 	for _, x := range r.MapNode(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{
-		Name: "n", Labels: map[string]string{"role": "edge"}, Annotations: map[string]string{rules.StatusAnnotation: "gone/api=active,odd=active"},
+		Name: "n", Labels: map[string]string{"role": "edge"}, Annotations: map[string]string{targetstate.StatusAnnotation: "gone/api=active,odd=active"},
 	}}) {
 		got[x.String()] = true
 	}

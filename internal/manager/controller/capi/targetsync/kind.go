@@ -6,10 +6,10 @@ import (
 	"maps"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/diag"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
-	"fairlead.dev/fairlead/internal/wake"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/util/wake"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -30,24 +30,24 @@ type watchState struct {
 
 // SetWatched records that the given kind, Machines or Nodes, is watched with API version gvk. It
 // reports whether the recorded state changed.
-func (r *Reconciler) SetWatched(kind rules.Kind, gvk schema.GroupVersionKind) bool {
+func (r *Reconciler) SetWatched(kind targetstate.Kind, gvk schema.GroupVersionKind) bool {
 	return r.setWatchState(kind, gvk)
 }
 
 // SetUnwatched records that the given kind, Machines or Nodes, cannot be watched. It reports
 // whether the recorded state changed.
-func (r *Reconciler) SetUnwatched(kind rules.Kind) bool {
+func (r *Reconciler) SetUnwatched(kind targetstate.Kind) bool {
 	return r.setWatchState(kind, schema.GroupVersionKind{})
 }
 
 // SetDiscoveryFailed records a failure to check the CRD and RBAC permissions for Machines or Nodes.
 // If this was the first check, it marks the kind as not watched and returns true. Otherwise it
 // keeps the previous result and returns false.
-func (r *Reconciler) SetDiscoveryFailed(kind rules.Kind) bool {
+func (r *Reconciler) SetDiscoveryFailed(kind targetstate.Kind) bool {
 	return r.awaitsDiscovery(kind) && r.SetUnwatched(kind)
 }
 
-func (r *Reconciler) setWatchState(kind rules.Kind, gvk schema.GroupVersionKind) (changed bool) {
+func (r *Reconciler) setWatchState(kind targetstate.Kind, gvk schema.GroupVersionKind) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	was := r.watches[kind]
@@ -57,7 +57,7 @@ func (r *Reconciler) setWatchState(kind rules.Kind, gvk schema.GroupVersionKind)
 
 // awaitsDiscovery returns true if nothing has checked yet whether the given kind, Machines or
 // Nodes, can be watched. In that case it requests the check through DiscoveryRequests.
-func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
+func (r *Reconciler) awaitsDiscovery(kind targetstate.Kind) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.watches[kind].discovered {
@@ -71,23 +71,23 @@ func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 // Machines or Nodes can be watched.
 func (r *Reconciler) DiscoveryRequests() <-chan struct{} { return r.discoveryRequests }
 
-func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
+func (r *Reconciler) watched(kind targetstate.Kind) schema.GroupVersionKind {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.watches[kind].gvk
 }
 
-func (r *Reconciler) unwatchedProblem(kind rules.Kind) *diag.Problem {
-	if kind == rules.Nodes {
-		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: %s", r.component().Name, r.rbacFix(kind))
+func (r *Reconciler) unwatchedProblem(kind targetstate.Kind) *diagnostic.Problem {
+	if kind == targetstate.Nodes {
+		return diagnostic.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: %s", r.component().Name, r.rbacFix(kind))
 	}
-	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API, then %s", r.component().Name, r.rbacFix(kind))
+	return diagnostic.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API, then %s", r.component().Name, r.rbacFix(kind))
 }
 
 // rbacFix returns a clause that says how to grant access to a kind.
-func (r *Reconciler) rbacFix(kind rules.Kind) string {
-	if kind == rules.Nodes {
-		return diag.GrantPermissions("nodes")
+func (r *Reconciler) rbacFix(kind targetstate.Kind) string {
+	if kind == targetstate.Nodes {
+		return diagnostic.GrantPermissions("nodes")
 	}
 	return r.component().RBACFix
 }
@@ -100,9 +100,9 @@ type object struct {
 }
 
 // list returns all Nodes, or the Machines in a namespace. An empty namespace means all namespaces.
-func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Kind, namespace string) ([]object, error) {
+func (r *Reconciler) list(ctx context.Context, from client.Reader, kind targetstate.Kind, namespace string) ([]object, error) {
 	var out []object
-	if kind == rules.Nodes {
+	if kind == targetstate.Nodes {
 		list := &corev1.NodeList{}
 		if err := from.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 			return nil, fmt.Errorf("listing Nodes: %w", err)

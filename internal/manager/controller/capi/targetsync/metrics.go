@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -34,7 +34,7 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	for kind, desc := range map[rules.Kind]*prometheus.Desc{rules.Machines: c.machines, rules.Nodes: c.nodes} {
+	for kind, desc := range map[targetstate.Kind]*prometheus.Desc{targetstate.Machines: c.machines, targetstate.Nodes: c.nodes} {
 		var objects []object
 		var err error
 		if !c.r.watched(kind).Empty() {
@@ -45,10 +45,10 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			continue
 		}
 		states, blocked, oldest := countTargets(kind, objects, c.r.Now())
-		for _, s := range rules.States() {
+		for _, s := range targetstate.States() {
 			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(states[s]), string(s))
 		}
-		if kind == rules.Machines { // Nodes have no deletion hooks.
+		if kind == targetstate.Machines { // Nodes have no deletion hooks.
 			out <- prometheus.MustNewConstMetric(c.blocked, prometheus.GaugeValue, float64(blocked))
 			out <- prometheus.MustNewConstMetric(c.oldest, prometheus.GaugeValue, oldest.Seconds())
 		}
@@ -57,14 +57,14 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 
 // countTargets counts targets by state. It also returns the number of Machine deletions that a
 // LoadBalancer's deletion hook blocks, and the age of the oldest such deletion.
-func countTargets(kind rules.Kind, objects []object, now time.Time) (states map[rules.State]int, blocked int, oldest time.Duration) {
-	states = map[rules.State]int{}
+func countTargets(kind targetstate.Kind, objects []object, now time.Time) (states map[targetstate.State]int, blocked int, oldest time.Duration) {
+	states = map[targetstate.State]int{}
 	for i := range objects {
 		a := objects[i].Annotations
 		for _, key := range kind.LoadBalancersIn(a) {
 			states[kind.StateIn(a, key)]++
 		}
-		if since := objects[i].GetDeletionTimestamp(); since != nil && rules.HasAnyHook(a) {
+		if since := objects[i].GetDeletionTimestamp(); since != nil && targetstate.HasAnyHook(a) {
 			blocked++
 			oldest = max(oldest, now.Sub(since.Time))
 		}

@@ -8,14 +8,14 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/backend/external"
 	"fairlead.dev/fairlead/internal/manager/backend/proxy"
 	"fairlead.dev/fairlead/internal/manager/backend/service"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -28,8 +28,8 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}}},
 	}
-	wants := map[string]string{rules.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining)}
-	answers := map[string]string{rules.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining), rules.ObservedStatePrefix + "api": string(rules.ObservedGone)}
+	wants := map[string]string{targetstate.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining)}
+	answers := map[string]string{targetstate.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining), targetstate.ObservedStatePrefix + "api": string(targetstate.ObservedGone)}
 	ref := clusterv1.ObjectReference{Kind: "F5Pool", Name: "by-hand"}
 	none := metav1.Duration{Duration: time.Nanosecond} // The drain timeout expires immediately.
 	for name, class := range map[string]v1alpha1.LoadBalancerClassSpec{
@@ -38,18 +38,20 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Now()
-			edge := &ack.Proxy{Name: "edge-1", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true}
+			edge := &proxystate.Proxy{Name: "edge-1", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true}
 			r := New(Options{Versions: kube.NewVersions(), Backends: backend.Registry{
 				proxy.New(proxy.Options{
-					Tracker:    proxytracker.New(proxytracker.Options{Now: time.Now}),
-					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{edge}, nil },
+					Tracker: proxytracker.New(proxytracker.Options{Now: time.Now}),
+					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error) {
+						return []*proxystate.Proxy{edge}, nil
+					},
 				}),
 				service.New(service.Options{Reader: sliceReader{}, Now: func() time.Time { now = now.Add(time.Second); return now }}),
 				external.Backend{},
 			}})
 			l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api"}}
 			annotations := answers
-			observe := func() (rules.TargetObservation, time.Duration) {
+			observe := func() (targetstate.TargetObservation, time.Duration) {
 				t.Helper()
 				observer, problem := r.observer(l, &v1alpha1.LoadBalancerClass{Spec: class}, func(string) (map[string]string, bool) { return annotations, true })
 				if problem != nil {
@@ -63,7 +65,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 			}
 			for _, step := range []struct {
 				what    string
-				through ack.Version
+				through proxystate.Version
 				state   v1alpha1.ReportedState
 				waits   string
 			}{
@@ -71,9 +73,9 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
 				{"has finished draining", 7, v1alpha1.ReportedGone, ""},
 			} {
-				edge.Applied = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
+				edge.Applied = proxystate.Vector{proxystate.TargetGroups: step.through, proxystate.Addresses: step.through}
 				edge.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
-				if s, requeue := observe(); s.Drained != (step.waits == "") || !strings.Contains(ack.FormatWaiting(s.PendingProxies), step.waits) || !s.Drained && (requeue <= 0 || requeue > pollInterval) {
+				if s, requeue := observe(); s.Drained != (step.waits == "") || !strings.Contains(proxystate.FormatWaiting(s.PendingProxies), step.waits) || !s.Drained && (requeue <= 0 || requeue > pollInterval) {
 					t.Errorf("proxy %s: unexpected observation %+v with requeue after %s", step.what, s, requeue)
 				}
 			}

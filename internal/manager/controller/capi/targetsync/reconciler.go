@@ -11,15 +11,15 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/contract"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterendpoint"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -72,7 +72,7 @@ type Reconciler struct {
 	Queue *kube.Queue
 
 	mu      sync.Mutex
-	watches map[rules.Kind]watchState
+	watches map[targetstate.Kind]watchState
 	// tracked holds the LoadBalancers whose targets are being synced.
 	tracked map[types.NamespacedName]trackedLoadBalancer
 	// removingSince records when the controller started to wait for each target to be removed.
@@ -107,7 +107,7 @@ type removalKey struct {
 func New(o Options) *Reconciler {
 	r := &Reconciler{
 		Options: o, Queue: &kube.Queue{}, tracked: map[types.NamespacedName]trackedLoadBalancer{}, removingSince: map[removalKey]time.Time{}, targets: map[targetKey]*targetRecord{}, pools: map[string]string{}, missingSince: map[types.NamespacedName]time.Time{},
-		watches: map[rules.Kind]watchState{}, discoveryRequests: make(chan struct{}, 1),
+		watches: map[targetstate.Kind]watchState{}, discoveryRequests: make(chan struct{}, 1),
 		infraReads: map[types.NamespacedName]map[string]infraRead{},
 	}
 	if o.ProxyTracker != nil {
@@ -118,7 +118,7 @@ func New(o Options) *Reconciler {
 
 // Reconcile syncs the targets of one LoadBalancer.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	if r.awaitsDiscovery(rules.Machines) {
+	if r.awaitsDiscovery(targetstate.Machines) {
 		return reconcile.Result{}, nil // All LoadBalancers are enqueued again when discovery of the Machine API finishes.
 	}
 	l := &clusterv1.LoadBalancer{}
@@ -132,7 +132,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if translate.KindOf(l) == rules.Nodes && r.RemoteHub == nil && r.awaitsDiscovery(rules.Nodes) {
+	if translate.KindOf(l) == targetstate.Nodes && r.RemoteHub == nil && r.awaitsDiscovery(targetstate.Nodes) {
 		return reconcile.Result{}, nil
 	}
 	if l.DeletionTimestamp != nil || kind == "" {
@@ -162,7 +162,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 		plan = machines.NewPlan(v.Input)
-		var p *diag.Problem
+		var p *diagnostic.Problem
 		p, failed = r.classifyWriteError(kind, errors.Join(r.applyPlan(ctx, v, &plan), r.cleanupPreviousKinds(ctx, v, others)))
 		if p != nil {
 			v.problem = p
@@ -178,11 +178,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 // classifyWriteError splits joined write errors into a problem to report in the status and
 // transient errors, such as conflicts, that only need a retry.
-func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Problem, error) {
+func (r *Reconciler) classifyWriteError(kind targetstate.Kind, err error) (*diagnostic.Problem, error) {
 	if err == nil {
 		return nil, nil
 	}
-	var out *diag.Problem
+	var out *diagnostic.Problem
 	var transient []error
 	for all := []error{err}; len(all) > 0; all = all[1:] {
 		e := all[0]
@@ -193,9 +193,9 @@ func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Probl
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
 			transient = append(transient, e)
 		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
-			out = diag.Problemf(clusterv1.ReasonForbidden, "%s cannot sync %s targets because the API server denied a write: %s, and check quotas and admission policies (%v)", r.component().Name, kind, r.rbacFix(kind), e)
+			out = diagnostic.Problemf(clusterv1.ReasonForbidden, "%s cannot sync %s targets because the API server denied a write: %s, and check quotas and admission policies (%v)", r.component().Name, kind, r.rbacFix(kind), e)
 		case out == nil:
-			out = diag.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
+			out = diagnostic.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
 		}
 	}
 	return out, errors.Join(transient...)
@@ -210,10 +210,10 @@ func (r *Reconciler) component() contract.Component {
 
 // kindOf returns a LoadBalancer's class and the kind of its targets. The class may be nil. The kind
 // is empty if this controller does not manage the targets.
-func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (class *v1alpha1.LoadBalancerClass, kind rules.Kind, err error) {
+func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (class *v1alpha1.LoadBalancerClass, kind targetstate.Kind, err error) {
 	if r.RemoteHub != nil { // Classes, Tenants and Node targets only exist in the hub.
 		if translate.TargetsMachines(l) {
-			kind = rules.Machines
+			kind = targetstate.Machines
 		}
 		return nil, kind, nil
 	}
@@ -239,10 +239,10 @@ func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (cla
 
 // previousKind returns the kind of object, Machine or Node, from which l's existing TargetGroups
 // were generated. The controller uses it to keep the targets while spec.targetKind is invalid.
-func (r *Reconciler) previousKind(ctx context.Context, l *clusterv1.LoadBalancer) (kind rules.Kind, err error) {
+func (r *Reconciler) previousKind(ctx context.Context, l *clusterv1.LoadBalancer) (kind targetstate.Kind, err error) {
 	groups, _, err := r.listGenerated(ctx, r.Client, client.ObjectKeyFromObject(l))
 	for _, g := range groups {
-		kind = rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
+		kind = targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
 	}
 	return kind, err
 }
@@ -282,7 +282,7 @@ func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machin
 		if m.Observed.Deleting || !m.Observed.Selected {
 			within(v.Shared.MaxWait/2 - m.Observed.Waited)
 			within(v.Shared.MaxWait - m.Observed.Waited)
-			if v.Kind == rules.Machines {
+			if v.Kind == targetstate.Machines {
 				within(pollInterval) // Poll to notice if the control plane object is deleted; it is not watched.
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/backend/service"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -32,7 +32,7 @@ func TestServiceBackendDrainUsesEndpointSlices(t *testing.T) {
 			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{address}, Conditions: discoveryv1.EndpointConditions{Ready: ready}}},
 		}
 	}
-	observe := func(slices ...discoveryv1.EndpointSlice) (rules.TargetObservation, time.Duration) {
+	observe := func(slices ...discoveryv1.EndpointSlice) (targetstate.TargetObservation, time.Duration) {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: lbKey.Namespace, Name: lbKey.Name}}
 		l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Minute}
 		e := service.New(service.Options{Reader: sliceReader{items: slices}, Now: r.Now}).Targets(backend.TargetRequest{LoadBalancer: l, Class: &v1alpha1.LoadBalancerClass{}})

@@ -9,9 +9,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/setup"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -35,8 +35,8 @@ const discoveryInterval = 10 * time.Second
 const byNodeTargets = "nodeTargets"
 
 func indexNodeTargets(o client.Object) []string {
-	if l, ok := o.(*clusterv1.LoadBalancer); ok && translate.KindOf(l) == rules.Nodes {
-		return []string{string(rules.Nodes)}
+	if l, ok := o.(*clusterv1.LoadBalancer); ok && translate.KindOf(l) == targetstate.Nodes {
+		return []string{string(targetstate.Nodes)}
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 	}
 	return m.Add(manager.RunnableFunc(func(ctx context.Context) error {
-		f := kindWatcher{Manager: m, controller: c, reconciler: r, started: map[schema.GroupVersionKind]bool{}, failing: map[rules.Kind]bool{}}
+		f := kindWatcher{Manager: m, controller: c, reconciler: r, started: map[schema.GroupVersionKind]bool{}, failing: map[targetstate.Kind]bool{}}
 		for {
 			changed, err := f.discover(ctx)
 			if ctx.Err() != nil {
@@ -115,26 +115,26 @@ type kindWatcher struct {
 	// started holds the kinds whose watch is running.
 	started map[schema.GroupVersionKind]bool
 	// failing holds the kinds whose last discovery failed, to avoid logging the error again.
-	failing map[rules.Kind]bool
+	failing map[targetstate.Kind]bool
 }
 
 // discover starts watching Machines and Nodes once the required CRDs and RBAC permissions exist. It
 // reports whether either kind has become available or unavailable.
 func (f *kindWatcher) discover(ctx context.Context) (changed bool, _ error) {
 	machine, cluster, err := f.servedKinds(ctx)
-	changed, failed := f.handleDiscovery(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.watchMachines(ctx, machine, cluster) })
+	changed, failed := f.handleDiscovery(targetstate.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.watchMachines(ctx, machine, cluster) })
 	if failed != nil || f.reconciler.RemoteHub != nil || !f.needsNodes(ctx) {
 		return changed, failed
 	}
 	// To save memory, Nodes are only watched once a LoadBalancer targets them.
-	also, failed := f.handleDiscovery(rules.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.watchNodes(ctx) })
+	also, failed := f.handleDiscovery(targetstate.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.watchNodes(ctx) })
 	return changed || also, failed
 }
 
 // handleDiscovery starts watching Machines or Nodes, unless the CRD is missing (absent) or the
 // check for the CRD and RBAC permissions failed (err). It tells the reconciler whether the kind is
 // watched, and reports whether that has changed.
-func (f *kindWatcher) handleDiscovery(kind rules.Kind, gvk schema.GroupVersionKind, absent bool, err error, startWatch func() error) (changed bool, _ error) {
+func (f *kindWatcher) handleDiscovery(kind targetstate.Kind, gvk schema.GroupVersionKind, absent bool, err error, startWatch func() error) (changed bool, _ error) {
 	wasFailing := f.failing[kind]
 	f.failing[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
 	switch {
@@ -156,7 +156,7 @@ func (f *kindWatcher) handleDiscovery(kind rules.Kind, gvk schema.GroupVersionKi
 // remains.
 func (f *kindWatcher) needsNodes(ctx context.Context) bool {
 	balancers := &clusterv1.LoadBalancerList{}
-	if err := f.Client.List(ctx, balancers, client.MatchingFields{byNodeTargets: string(rules.Nodes)}, client.Limit(1)); err != nil {
+	if err := f.Client.List(ctx, balancers, client.MatchingFields{byNodeTargets: string(targetstate.Nodes)}, client.Limit(1)); err != nil {
 		f.Logger.Error("failed to list LoadBalancers", "err", err)
 	}
 	if len(balancers.Items) > 0 {
@@ -164,7 +164,7 @@ func (f *kindWatcher) needsNodes(ctx context.Context) bool {
 	}
 
 	list := &v1alpha1.TargetGroupList{}
-	if err := f.Client.List(ctx, list, client.MatchingLabels{v1alpha1.LabelGeneratedFrom: string(rules.Nodes)}, client.UnsafeDisableDeepCopy); err != nil {
+	if err := f.Client.List(ctx, list, client.MatchingLabels{v1alpha1.LabelGeneratedFrom: string(targetstate.Nodes)}, client.UnsafeDisableDeepCopy); err != nil {
 		f.Logger.Error("failed to list TargetGroups", "err", err)
 	}
 	return len(list.Items) > 0

@@ -10,12 +10,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/diag"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterendpoint"
-	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -25,7 +25,7 @@ import (
 type snapshot struct {
 	machines.Input
 	// problem, if not nil, is reported in the TargetsSynced condition.
-	problem  *diag.Problem
+	problem  *diagnostic.Problem
 	observer backend.TargetObserver
 	// objects holds the Machines or Nodes by UID. They may be shared with the cache.
 	objects map[string]client.Object
@@ -44,17 +44,17 @@ type readers struct{ machines, groups client.Reader }
 // pause blocks all target changes in this reconcile. Only the first reason is reported.
 func (v *snapshot) pause(reason, message string) {
 	if v.Shared.FrozenReason == "" {
-		v.Shared.FrozenReason, v.problem = message, &diag.Problem{Reason: reason, Message: message}
+		v.Shared.FrozenReason, v.problem = message, &diagnostic.Problem{Reason: reason, Message: message}
 	}
 }
 
 // readSnapshot reads the Machines or Nodes and the TargetGroups that are needed to plan changes to
 // a LoadBalancer's targets.
-func (r *Reconciler) readSnapshot(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, kind rules.Kind, from readers) (*snapshot, error) {
+func (r *Reconciler) readSnapshot(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, kind targetstate.Kind, from readers) (*snapshot, error) {
 	v := &snapshot{Input: machines.Input{LoadBalancer: l, Kind: kind, Shared: machines.HookPolicy(kind, l), Selects: func(*machines.Machine) bool { return false }}}
 	health := translate.BackendOf(l, class).Health
 	v.NoHealthChecks, v.ExternallyManaged = health == translate.HealthFromReadiness, health == translate.HealthFromAnnotations
-	var unknown *diag.Problem
+	var unknown *diagnostic.Problem
 	v.observer, unknown = r.observer(l, class, func(uid string) (map[string]string, bool) {
 		if o := v.objects[uid]; o != nil {
 			return o.GetAnnotations(), true
@@ -86,7 +86,7 @@ func (r *Reconciler) readSnapshot(ctx context.Context, l *clusterv1.LoadBalancer
 	if unknown != nil {
 		v.pause(unknown.Reason, unknown.Message)
 	}
-	if kind == rules.Nodes {
+	if kind == targetstate.Nodes {
 		v.selectNodes()
 	} else if err := r.selectMachines(ctx, v); err != nil {
 		return nil, err
@@ -106,11 +106,11 @@ func (v *snapshot) selectNodes() {
 		invalid = err
 	}
 	v.Selects = func(m *machines.Machine) bool {
-		return selector.Matches(labels.Set(m.Labels)) && !rules.Excluded(m.Labels)
+		return selector.Matches(labels.Set(m.Labels)) && !targetstate.Excluded(m.Labels)
 	}
 	if invalid != nil { // Keep the existing targets.
-		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
-		v.Selects = func(m *machines.Machine) bool { return v.WasTarget(m) && !rules.Excluded(m.Labels) }
+		v.problem = cmp.Or(v.problem, &diagnostic.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
+		v.Selects = func(m *machines.Machine) bool { return v.WasTarget(m) && !targetstate.Excluded(m.Labels) }
 	}
 	if reason := v.observer.State().Paused; reason != "" {
 		v.pause(clusterv1.ReasonReconciliationPaused, reason)
@@ -122,7 +122,7 @@ func (v *snapshot) selectNodes() {
 func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error) {
 	l := v.LoadBalancer
 	recordedCluster, placed := v.RecordedCluster()
-	selector, invalid := rules.Selector(l)
+	selector, invalid := targetstate.Selector(l)
 	if err := validateTargetKind(l); err != nil {
 		selector, invalid = labels.Nothing(), err
 	}
@@ -135,7 +135,7 @@ func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error
 	case invalid != nil && (cluster != "" || placed == 0):
 		// The spec is invalid. Keep the existing targets, but still drain Machines that are being
 		// deleted.
-		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
+		v.problem = cmp.Or(v.problem, &diagnostic.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
 		v.Selects = func(m *machines.Machine) bool {
 			return cluster != "" && m.Cluster() == cluster && v.WasTarget(m)
 		}
@@ -164,10 +164,10 @@ func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error
 		v.pause(clusterv1.ReasonReconciliationPaused, reason)
 	}
 	if c.ControlPlaneErr != nil && v.problem == nil {
-		v.problem = diag.Problemf(clusterv1.ReasonReconciliationPaused, "failed to check whether the control plane of Cluster %s is being deleted (targets are still synced): %v", cluster, c.ControlPlaneErr)
+		v.problem = diagnostic.Problemf(clusterv1.ReasonReconciliationPaused, "failed to check whether the control plane of Cluster %s is being deleted (targets are still synced): %v", cluster, c.ControlPlaneErr)
 	}
 	if len(foreign) > 0 && v.problem == nil {
-		v.problem = diag.Problemf(clusterv1.ReasonMachineClusterMismatch, "the selector matches Machines outside Cluster %s, which get no traffic: %s; correct spec.selector or spec.clusterName", cluster, diag.List(foreign, 3))
+		v.problem = diagnostic.Problemf(clusterv1.ReasonMachineClusterMismatch, "the selector matches Machines outside Cluster %s, which get no traffic: %s; correct spec.selector or spec.clusterName", cluster, diagnostic.List(foreign, 3))
 	}
 	return nil
 }
@@ -179,8 +179,8 @@ func (v *snapshot) hasUnlabeledMachines() bool {
 }
 
 func (v *snapshot) needsLabel(m machines.Machine) bool {
-	_, has := m.Labels[rules.NameLabel]
-	return v.labelMachines && !has && m.PauseReason() == "" && rules.NeedsLabel(m.Labels, m.Deleting, v.Cluster, v.LoadBalancer.Name)
+	_, has := m.Labels[targetstate.NameLabel]
+	return v.labelMachines && !has && m.PauseReason() == "" && targetstate.NeedsLabel(m.Labels, m.Deleting, v.Cluster, v.LoadBalancer.Name)
 }
 
 // listGenerated returns the TargetGroups generated for a LoadBalancer, keyed by the number in their
@@ -205,7 +205,7 @@ func (r *Reconciler) listGenerated(ctx context.Context, from client.Reader, lbKe
 }
 
 func isGenerated(g *v1alpha1.TargetGroup) bool {
-	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
+	return targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
 }
 
 // observeGroups is like listGenerated but adds the backend's status of each target.
@@ -292,7 +292,7 @@ func (r *Reconciler) updateWaitTimes(lbKey types.NamespacedName, v *snapshot) fu
 		if _, known := r.removingSince[k]; !known {
 			r.removingSince[k] = now
 		}
-		out[uid] = rules.EffectiveWait(v.Shared, now.Sub(r.removingSince[k]), still, serves[uid])
+		out[uid] = targetstate.EffectiveWait(v.Shared, now.Sub(r.removingSince[k]), still, serves[uid])
 		r.removingSince[k] = now.Add(-out[uid])
 	}
 	for i := range v.Machines {

@@ -8,14 +8,14 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/kube"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/backend/proxy"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterendpoint"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -62,7 +62,7 @@ func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 	}
 	scheme.AddKnownTypeWithName(machineKind, &unstructured.Unstructured{})
 	scheme.AddKnownTypeWithName(machineKind.GroupVersion().WithKind("MachineList"), &unstructured.UnstructuredList{})
-	hook := rules.HookKey(clusterv1.HookPreDrain, "api")
+	hook := targetstate.HookKey(clusterv1.HookPreDrain, "api")
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api", UID: "l", Finalizers: []string{clusterv1.TargetCleanupFinalizer}},
 		Spec:       clusterv1.LoadBalancerSpec{ClassName: "edge", ClusterName: "prod", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": "api"}}},
@@ -72,7 +72,7 @@ func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 		return &v1alpha1.TargetGroup{
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: "ns", Name: machines.GroupName("api", 0), UID: "g", Generation: generation, ResourceVersion: version,
-				Labels: map[string]string{v1alpha1.LabelLoadBalancerName: "api", v1alpha1.LabelGeneratedFrom: string(rules.Machines), v1alpha1.LabelCluster: "prod"},
+				Labels: map[string]string{v1alpha1.LabelLoadBalancerName: "api", v1alpha1.LabelGeneratedFrom: string(targetstate.Machines), v1alpha1.LabelCluster: "prod"},
 			},
 			Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: state}}},
 		}
@@ -83,9 +83,9 @@ func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 		m.SetNamespace("ns")
 		m.SetName("a")
 		m.SetUID("a")
-		m.SetLabels(map[string]string{rules.ClusterNameLabel: "prod", "pool": "api"})
+		m.SetLabels(map[string]string{targetstate.ClusterNameLabel: "prod", "pool": "api"})
 		m.SetFinalizers([]string{"cluster-api"})
-		m.SetAnnotations(map[string]string{rules.NameAnnotation: "api", rules.StatusAnnotation: string(rules.Adding), hook: rules.HookValue})
+		m.SetAnnotations(map[string]string{targetstate.NameAnnotation: "api", targetstate.StatusAnnotation: string(targetstate.Adding), hook: targetstate.HookValue})
 		return m
 	}
 	for name, c := range map[string]struct {
@@ -106,18 +106,20 @@ func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			gone := &ack.Proxy{Name: "edge-1", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.TargetGroups: 70}}
+			gone := &proxystate.Proxy{Name: "edge-1", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: proxystate.Vector{proxystate.TargetGroups: 70}}
 			gone.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: v1alpha1.ReportedGone}}}}
 			quiet := slog.New(slog.DiscardHandler)
 			r := New(Options{
 				Logger: quiet, Client: staleClient{server, cache}, Cache: cache, Reader: server, Clusters: oneCluster{}, Versions: kube.NewVersions(), Now: time.Now,
 				ProxyTracker: proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
 				Backends: backend.Registry{proxy.New(proxy.Options{
-					Tracker:    proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
-					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{gone}, nil },
+					Tracker: proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
+					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*proxystate.Proxy, error) {
+						return []*proxystate.Proxy{gone}, nil
+					},
 				})},
 			})
-			r.SetWatched(rules.Machines, machineKind)
+			r.SetWatched(targetstate.Machines, machineKind)
 			_, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Namespace: "ns", Name: "api"}})
 			m := machine()
 			if e := server.Get(t.Context(), client.ObjectKeyFromObject(m), m); e != nil {

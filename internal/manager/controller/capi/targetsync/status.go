@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -29,7 +29,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machin
 	}
 	c := metav1.Condition{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
 	if v.problem != nil {
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
+		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diagnostic.Sentence(v.problem.Message)
 	}
 	conditions.Put(&next.Status.Conditions, c)
 	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
@@ -47,14 +47,14 @@ func (r *Reconciler) reportBlockedDrains(v *snapshot, plan *machines.Plan, befor
 	for i := range plan.Targets {
 		m := &plan.Targets[i]
 		object := v.objects[m.Machine.UID]
-		if object == nil || m.Reason != rules.ReasonDraining || len(ack.UnreachableNames(m.Observed.Observation.PendingProxies)) == 0 {
+		if object == nil || m.Reason != targetstate.ReasonDraining || len(proxystate.UnreachableNames(m.Observed.Observation.PendingProxies)) == 0 {
 			continue
 		}
 		hasMessage := func(t clusterv1.TargetStatus) bool {
-			return t.Name == m.Machine.Name && t.Message == diag.Sentence(m.Message)
+			return t.Name == m.Machine.Name && t.Message == diagnostic.Sentence(m.Message)
 		}
 		if slices.ContainsFunc(after, hasMessage) && !slices.ContainsFunc(before, hasMessage) {
-			r.TargetEvents.Event(object, "Warning", m.Reason, diag.Sentence("LoadBalancer "+v.LoadBalancer.Name+": "+m.Message))
+			r.TargetEvents.Event(object, "Warning", m.Reason, diagnostic.Sentence("LoadBalancer "+v.LoadBalancer.Name+": "+m.Message))
 		}
 	}
 }
@@ -74,18 +74,18 @@ func setTargetStatus(s, before *clusterv1.LoadBalancerStatus, plan *machines.Pla
 			continue
 		}
 		all++
-		if m.State == rules.Active {
+		if m.State == targetstate.Active {
 			active++
 		}
 		if len(s.Targets) == maxTargets {
 			continue
 		}
-		t := clusterv1.TargetStatus{Name: m.Machine.Name, Address: m.Address, State: string(m.State), Reason: m.Reason, Message: diag.Sentence(m.Message), Since: &now}
+		t := clusterv1.TargetStatus{Name: m.Machine.Name, Address: m.Address, State: string(m.State), Reason: m.Reason, Message: diagnostic.Sentence(m.Message), Since: &now}
 		if was, ok := old[t.Name]; ok && was.State == t.State && was.Since != nil {
 			t.Since = was.Since
 		}
 		s.Targets = append(s.Targets, t)
-		if m.State == rules.Active {
+		if m.State == targetstate.Active {
 			s.ActiveTargets = append(s.ActiveTargets, m.Machine.Name)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/kube"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -49,7 +49,7 @@ func (r *Reconciler) applyPlan(ctx context.Context, v *snapshot, plan *machines.
 func (r *Reconciler) label(ctx context.Context, v *snapshot, m *machines.Machine) error {
 	return r.patch(ctx, v, m.UID, func(o client.Object) {
 		labels := maps.Clone(o.GetLabels())
-		labels[rules.NameLabel] = v.LoadBalancer.Name
+		labels[targetstate.NameLabel] = v.LoadBalancer.Name
 		o.SetLabels(labels)
 	})
 }
@@ -65,7 +65,7 @@ func (r *Reconciler) annotate(ctx context.Context, v *snapshot, m *machines.Targ
 	}
 	if m.Observed.HasHook && !m.Hook {
 		r.Logger.Info("removed deletion hook from Machine", "loadbalancer", client.ObjectKeyFromObject(v.LoadBalancer).String(), "machine", m.Machine.Name, "state", string(m.State))
-		if m.Reason == rules.ReasonMaxWaitExceeded && r.Events != nil {
+		if m.Reason == targetstate.ReasonMaxWaitExceeded && r.Events != nil {
 			r.Events.Event(v.LoadBalancer, "Warning", m.Reason, fmt.Sprintf("Machine %s: %s.", m.Machine.Name, m.Message))
 		}
 	}
@@ -84,7 +84,7 @@ func (r *Reconciler) patch(ctx context.Context, v *snapshot, uid string, change 
 
 // patchOne applies change with optimistic locking and returns the updated object. It ignores
 // NotFound errors.
-func (r *Reconciler) patchOne(ctx context.Context, kind rules.Kind, was client.Object, change func(client.Object)) (client.Object, error) {
+func (r *Reconciler) patchOne(ctx context.Context, kind targetstate.Kind, was client.Object, change func(client.Object)) (client.Object, error) {
 	next := was.DeepCopyObject().(client.Object)
 	change(next)
 	err := r.Client.Patch(ctx, next, client.MergeFromWithOptions(was, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
@@ -136,7 +136,7 @@ func (r *Reconciler) syncTargetGroups(ctx context.Context, v *snapshot, plan *ma
 func setSourceLabels(g *v1alpha1.TargetGroup, v *snapshot) {
 	g.Labels[v1alpha1.LabelGeneratedFrom] = string(v.Kind)
 	switch {
-	case v.Kind == rules.Nodes:
+	case v.Kind == targetstate.Nodes:
 		delete(g.Labels, v1alpha1.LabelCluster)
 	case v.Cluster != "":
 		g.Labels[v1alpha1.LabelCluster] = v.Cluster

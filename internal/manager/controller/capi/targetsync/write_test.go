@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	rules "fairlead.dev/fairlead/internal/lifecycle"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -30,7 +30,7 @@ func TestClassifyWriteError(t *testing.T) {
 		"forbidden":     {err: errors.Join(invalid, forbidden), reason: clusterv1.ReasonForbidden, says: "quota"},
 		"nested errors": {err: errors.Join(errors.Join(conflict, invalid), nil), reason: clusterv1.ReasonWriteFailed, says: "a webhook", passes: true},
 	} {
-		p, transient := (&Reconciler{}).classifyWriteError(rules.Machines, c.err)
+		p, transient := (&Reconciler{}).classifyWriteError(targetstate.Machines, c.err)
 		if (p == nil) != (c.reason == "") || p != nil && (p.Reason != c.reason || !strings.Contains(p.Message, c.says)) || (transient != nil) != c.passes {
 			t.Errorf("%s: %+v, %v", name, p, transient)
 		}

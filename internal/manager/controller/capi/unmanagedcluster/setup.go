@@ -2,7 +2,7 @@ package unmanagedcluster
 
 import (
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
-	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/controller/capi/clusterwatch"
 	"sigs.k8s.io/controller-runtime/pkg/client"

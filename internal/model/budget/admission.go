@@ -1,0 +1,240 @@
+package budget
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+const (
+	// DefaultBytes is the memory for the Routes of a tenant that has no quota for it.
+	DefaultBytes = 200 << 20
+
+	// maxMatchTime limits the search for a request's rule, and maxRewriteTime the rewrite of its path.
+	maxMatchTime   = 8 * time.Millisecond
+	maxRewriteTime = 8 * time.Millisecond
+
+	// maxWastedHosts limits the hosts that one decision computes for Routes that do not fit. The
+	// remaining Routes are rejected without a computation.
+	maxWastedHosts = 100_000
+)
+
+// Standing orders Routes that compete for the budget. The lowest value wins.
+type Standing int
+
+const (
+	// Unchanged is a Route that was admitted in its current version.
+	Unchanged Standing = iota
+	// Edited is a Route that was admitted in an earlier version. It cannot displace others by growing.
+	Edited
+	// Waiting is a Route that was never admitted.
+	Waiting
+)
+
+// Candidate is a Route that asks to be served.
+type Candidate struct {
+	Route    *lb.Route
+	Ports    Ports
+	Standing Standing
+	// Created orders the Routes with the same Standing. The oldest wins.
+	Created time.Time
+}
+
+// Verdict is the decision about a Route.
+type Verdict struct {
+	// Route is the version to serve, or nil. Of a rejected Route, it has only rules that refuse requests.
+	Route *lb.Route
+	// Rejection states why the Route does not fit, and the fix. It is empty if the Route is admitted.
+	Rejection string
+	// Warning states why some hosts of an admitted Route refuse all requests, or is empty.
+	Warning string
+}
+
+type entry struct {
+	Candidate
+	measurement measurement
+	// footprint is the result of measurement that was last used, or nil.
+	footprint *footprint
+	verdict   Verdict
+	// refusals is computed when it is first needed.
+	refusals func() []refusal
+}
+
+// Admission decides which Routes of one tenant fit in its budget on one pool of proxies. The decisions
+// do not depend on the order of the calls. It is not safe for concurrent use.
+type Admission struct {
+	limit   cost
+	entries map[string]*entry
+	// tracker holds all entries, as long as they all fit. Otherwise it is nil, and each change needs a
+	// new decision about all of them.
+	tracker *tracker
+	stale   bool
+}
+
+// NewAdmission returns an Admission without Routes and with the default budget.
+func NewAdmission() *Admission {
+	return &Admission{limit: cost{DefaultBytes, maxMatchTime}, entries: map[string]*entry{}, tracker: newTracker()}
+}
+
+// Empty reports whether a has no Routes.
+func (a *Admission) Empty() bool { return len(a.entries) == 0 }
+
+// SetLimit sets the memory for all Routes, in bytes.
+func (a *Admission) SetLimit(bytes int64) {
+	if bytes == a.limit.bytes {
+		return
+	}
+	a.limit.bytes = bytes
+	a.invalidate()
+}
+
+func (a *Admission) invalidate() {
+	a.tracker = nil
+	a.stale = true
+}
+
+// Set adds or updates a Route. The caller must not modify it afterwards.
+func (a *Admission) Set(c Candidate) {
+	old := a.entries[c.Route.Name]
+	if old != nil && old.Ports == c.Ports && reflect.DeepEqual(old.Route, c.Route) {
+		reordered := old.Standing != c.Standing || !old.Created.Equal(c.Created)
+		a.stale = a.stale || reordered && a.tracker == nil
+		old.Standing = c.Standing
+		old.Created = c.Created
+		return
+	}
+
+	a.Delete(c.Route.Name)
+	e := &entry{Candidate: c, measurement: newMeasurement(c.Route, c.Ports), verdict: Verdict{Route: c.Route}}
+	e.refusals = lazyRefusals(c.Route, c.Ports)
+	a.entries[c.Route.Name] = e
+
+	if a.tracker == nil {
+		a.invalidate()
+		return
+	}
+	e.footprint = e.measurement.analyzed()
+	if rejection, _ := a.admit(a.tracker, e); rejection != "" || a.tracker.work > a.maxWork() {
+		a.invalidate()
+	}
+}
+
+// Delete removes a Route, if a has it.
+func (a *Admission) Delete(name string) {
+	old := a.entries[name]
+	if old == nil {
+		return
+	}
+	delete(a.entries, name)
+
+	if a.tracker == nil {
+		a.invalidate()
+	} else {
+		a.tracker.remove(old.footprint)
+	}
+}
+
+// Verdict returns the result of the last call to Decide for a Route. It is zero for an unknown Route.
+func (a *Admission) Verdict(name string) Verdict {
+	if e := a.entries[name]; e != nil {
+		return e.verdict
+	}
+	return Verdict{}
+}
+
+// Decide updates the verdicts. It returns the names of the Routes whose verdict has changed. A Route that
+// was set since the last call counts as admitted before.
+func (a *Admission) Decide() (changed []string) {
+	if !a.stale {
+		return nil
+	}
+	a.stale = false
+
+	d := &decision{tracker: newTracker(), verdicts: map[*entry]Verdict{}, workLeft: a.maxWork()}
+	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
+	var admitted, rejected []*entry
+	for _, e := range ordered {
+		e.footprint = d.footprintOf(e.measurement)
+		rejection := a.admitUnlessExhausted(d, e)
+		if rejection == "" {
+			admitted = append(admitted, e)
+			d.verdicts[e] = Verdict{Route: e.Route}
+		} else {
+			rejected = append(rejected, e)
+			d.verdicts[e] = Verdict{Rejection: rejection}
+		}
+	}
+
+	if len(rejected) == 0 && d.workLeft >= 0 {
+		a.tracker = d.tracker
+	} else {
+		d.failClosed(admitted, rejected, a.limit)
+	}
+
+	for _, e := range ordered {
+		if !reflect.DeepEqual(e.verdict, d.verdicts[e]) {
+			e.verdict = d.verdicts[e]
+			changed = append(changed, e.Route.Name)
+		}
+	}
+	return changed
+}
+
+// decision is the state of one call to Decide.
+type decision struct {
+	tracker     *tracker
+	verdicts    map[*entry]Verdict
+	wastedHosts int
+	workLeft    int64
+}
+
+func compareEntries(a, b *entry) int {
+	return cmp.Or(cmp.Compare(a.Standing, b.Standing), a.Created.Compare(b.Created), cmp.Compare(a.Route.Name, b.Route.Name))
+}
+
+func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection string) {
+	if d.wastedHosts > maxWastedHosts {
+		return "the rules are not served because too many other routes of this cluster exceed its budget; delete or correct those"
+	}
+	rejection, affected := a.admit(d.tracker, e)
+	if rejection == "" {
+		return ""
+	}
+	d.wastedHosts += affected
+	if d.workLeft < 0 {
+		return notAnalyzed
+	}
+	return rejection
+}
+
+// admit adds e to tr, or returns why it does not fit. affected is the number of hosts that it computed.
+// The messages quote no totals, so that a change to one Route does not change the status of others.
+func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int) {
+	if e.footprint.slowestRewrite > maxRewriteTime {
+		return fmt.Sprintf("the rules are not served because rewriting one path could take more than %v; "+
+			"simplify the regular expression of the rewrite", maxRewriteTime), 0
+	}
+
+	if e.footprint.slowestBlock > maxBlockTime {
+		return "the rules are not served because " + errSlowBlock.Error(), 0
+	}
+
+	result := tr.tryAdd(e.footprint, a.limit)
+	switch {
+	case result.time > a.limit.time:
+		rejection = fmt.Sprintf("the rules are not served because matching one request for %s could take more than %v; "+
+			"use fewer rules for that host, restrict fewer long paths, "+
+			"and avoid regular expressions such as .*a.{50}",
+			result.slowestHost, a.limit.time)
+	case result.bytes > a.limit.bytes:
+		rejection = fmt.Sprintf("the rules are not served because this cluster's routes would need more than %d MiB in each proxy; "+
+			"use fewer hosts, paths or ports (each host repeats the rules of its wildcards), "+
+			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", a.limit.bytes>>20)
+	}
+	return rejection, result.affected
+}

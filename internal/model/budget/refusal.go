@@ -1,0 +1,202 @@
+package budget
+
+// A rejected Route cannot simply be omitted: other Routes would serve the requests that it restricts.
+// Refusing those requests needs configuration too, so there are three steps. Each refuses more and
+// needs less, and the last needs nothing.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// refusal is a replacement for a rejected Route.
+type refusal struct {
+	route       *lb.Route
+	measurement measurement
+}
+
+// mustBeReplaced reports whether omitting a rule could expose its requests.
+func mustBeReplaced(rule *lb.Rule) bool { return !rule.Canary && rule.Restricted() }
+
+// lazyRefusals returns a function that returns the replacements for a Route, the most precise first.
+// There are none if the Route restricts nothing.
+func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
+	return sync.OnceValue(func() []refusal {
+		byRule := refuseRules(route)
+		if len(byRule.Hosts)+len(byRule.Unserved) == 0 {
+			return nil
+		}
+
+		byHost := *byRule
+		byHost.Hosts = slices.Clone(byRule.Hosts)
+		for i := range byHost.Hosts {
+			refuseHost(&byHost.Hosts[i])
+		}
+		byHost.Unserved = slices.Clone(byRule.Unserved)
+		for i := range byHost.Unserved {
+			refuseHost(&byHost.Unserved[i])
+		}
+		// Without the tenant's paths, the analysis is always affordable.
+		hosts := newMeasurement(&byHost, ports)
+		hosts.worstCase = hosts.analyzed
+		return []refusal{{byRule, newMeasurement(byRule, ports)}, {&byHost, hosts}}
+	})
+}
+
+// refuseRules returns a Route that only refuses the requests of the restricted rules of route.
+func refuseRules(route *lb.Route) *lb.Route {
+	out := *route
+	out.Listeners = nil
+	out.Backends = nil
+	out.Hosts = nil
+	out.Unlisted = nil
+
+	// The hostnames of a virtual host share their rules, and so do their denials.
+	denials := map[*lb.Rule]*lb.Rule{}
+	for _, host := range route.Hosts {
+		var rules []*lb.Rule
+		for _, rule := range host.Rules {
+			if !mustBeReplaced(rule) {
+				continue
+			}
+			if denials[rule] == nil {
+				denials[rule] = rule.Denied()
+			}
+			rules = append(rules, denials[rule])
+		}
+
+		if len(rules) > 0 {
+			host.Rules = rules
+			host.Passthrough = nil
+			host.AliasOf = nil
+			out.Hosts = append(out.Hosts, host)
+		}
+	}
+	return &out
+}
+
+// refuseHost replaces the rules of a host, which must have some.
+func refuseHost(host *lb.VirtualHost) {
+	host.Rules = []*lb.Rule{lb.DenyHost(host.Rules[0].Tenant, host.Rules[0].Route)}
+}
+
+// failClosed keeps the admitted Routes from serving what the rejected ones restrict. The replacements can
+// exceed the limit by a quarter, so that they also fit if the admitted Routes have used it up.
+func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
+	limit = limit.plus(cost{limit.bytes / 4, limit.time / 4})
+	unprotected := unprotectedHosts{
+		names:    map[hostKey]string{},
+		patterns: map[hostKey]string{},
+		owners:   ownersOf(slices.Concat(admitted, rejected)),
+	}
+	for _, e := range rejected {
+		refusals := e.refusals()
+		if len(refusals) == 0 {
+			continue
+		}
+
+		verdict := d.verdicts[e]
+		verdict.Route = d.firstThatFits(refusals, limit)
+		d.verdicts[e] = verdict
+		if verdict.Route == nil {
+			unprotected.add(refusals[0], d.tracker)
+		}
+	}
+
+	if len(unprotected.names) == 0 {
+		return
+	}
+	for _, e := range admitted {
+		d.verdicts[e] = unprotected.refuseIn(e.Route)
+	}
+}
+
+func (d *decision) firstThatFits(refusals []refusal, limit cost) *lb.Route {
+	for _, r := range refusals {
+		if d.wastedHosts > 2*maxWastedHosts {
+			return nil
+		}
+		result := d.tracker.tryAdd(d.footprintOf(r.measurement), limit)
+		if result.within(limit) {
+			return r.route
+		}
+		d.wastedHosts += result.affected
+	}
+	return nil
+}
+
+// unprotectedHosts holds the restricted hosts for which no replacement fits, with the name of their Route.
+type unprotectedHosts struct {
+	names map[hostKey]string
+	// patterns holds the names that cover one of names, and that are in use.
+	patterns map[hostKey]string
+	// owners limits the effect to the hosts with the same lb.VirtualHost.Owner. The others neither inherit the
+	// restrictions of an unprotected host, nor lead to its backends.
+	owners map[hostKey]string
+}
+
+// ownersOf returns the first owner of each host.
+func ownersOf(entries []*entry) map[hostKey]string {
+	owners := map[hostKey]string{}
+	for _, e := range entries {
+		for _, host := range slices.Concat(e.Route.Hosts, e.Route.Unserved) {
+			key := keyOf(e.Route, host.Name)
+			owners[key] = cmp.Or(owners[key], host.Owner)
+		}
+	}
+	return owners
+}
+
+func (u unprotectedHosts) add(r refusal, tr *tracker) {
+	for key := range r.measurement.worstCase().hosts {
+		u.names[key] = r.route.Name
+		for ancestor := range key.lineage() {
+			inUse := tr.rules[ancestor].plus(tr.unlisted[ancestor]) != (load{}) || len(tr.aliases[ancestor]) > 0
+			if inUse && u.owners[ancestor] == u.owners[key] {
+				u.patterns[ancestor] = r.route.Name
+			}
+		}
+	}
+}
+
+// overlap returns the name of a Route with an unprotected host that shares requests with key, or "".
+func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.ListenerID) string {
+	for ancestor := range key.lineage() {
+		// Other hosts inherit the rules without a hostname only on a listener.
+		canBeInherited := ancestor.domain != "" || listener != lb.ListenerID{}
+		applies := ancestor == key || canBeInherited && u.owners[ancestor] == owner
+		if route := u.names[ancestor]; route != "" && applies {
+			return route
+		}
+	}
+	return u.patterns[key]
+}
+
+// refuseIn returns the verdict for an admitted Route. Its hosts refuse all requests if they could get
+// those of an unprotected host.
+func (u unprotectedHosts) refuseIn(route *lb.Route) Verdict {
+	out := *route
+	out.Hosts = slices.Clone(route.Hosts)
+	verdict := Verdict{Route: &out}
+	for i := range out.Hosts {
+		host := &out.Hosts[i]
+		key := keyOf(route, host.Name)
+		cause := u.overlap(key, u.owners[key], host.Listener)
+		if cause == "" && host.AliasOf != nil {
+			original := keyOf(route, *host.AliasOf)
+			cause = u.overlap(original, cmp.Or(u.owners[original], u.owners[key]), host.Listener)
+		}
+		if cause == "" || len(host.Rules) == 0 {
+			continue
+		}
+
+		refuseHost(host)
+		verdict.Warning = fmt.Sprintf("all requests for %s are refused because the hub's Route %s restricts some of them "+
+			"and exceeds the cluster's budget; delete or correct the Ingress or route that it stands for", key, cause)
+	}
+	return verdict
+}

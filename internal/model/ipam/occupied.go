@@ -1,0 +1,116 @@
+package ipam
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+)
+
+// Hosts holds the addresses of a group of hosts, in ascending order.
+type Hosts struct {
+	// Trusted addresses are always skipped.
+	Trusted []netip.Addr
+	// Claimed addresses come from a tenant, which can invent them. Each pool skips only the lowest ones in its
+	// ranges, up to Quota and its own MaxPerTenant.
+	Claimed []netip.Addr
+	// Quota may be Unlimited.
+	Quota int
+}
+
+// SetOccupied replaces the addresses of a group of hosts, such as the Nodes of one cluster, and returns the
+// pools that this affects. occupant describes the group to the hub administrator.
+//
+// Range pools do not allocate these addresses. Existing allocations stay, because a tenant can list any
+// address of its ranges as a Node.
+func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []string) {
+	previous := l.occupants[occupant]
+	if slices.Equal(previous.Trusted, hosts.Trusted) && slices.Equal(previous.Claimed, hosts.Claimed) && previous.Quota == hosts.Quota {
+		return nil
+	}
+	if len(hosts.Trusted)+len(hosts.Claimed) == 0 {
+		delete(l.occupants, occupant)
+	} else {
+		l.occupants[occupant] = hosts
+	}
+
+	for name, p := range l.pools {
+		removed := p.countOccupied(occupant, previous, -1)
+		added := p.countOccupied(occupant, hosts, 1)
+		if removed {
+			p.v4.rewind()
+			p.v6.rewind()
+		}
+		if removed || added {
+			changedPools = append(changedPools, name)
+		}
+	}
+	return changedPools
+}
+
+// countOccupied adds hosts to p.occupied if sign is 1, and removes them if sign is -1. It reports whether
+// the pool has any of them.
+func (p *poolState) countOccupied(occupant string, hosts Hosts, sign int) (found bool) {
+	if p.Leased {
+		return false // The DHCP server decides who has an address.
+	}
+	trusted, claimed := p.inRanges(hosts.Trusted), p.inRanges(hosts.Claimed)
+	accepted := len(claimed)
+	for _, limit := range []int{hosts.Quota, p.MaxPerTenant} {
+		if limit != Unlimited {
+			accepted = min(accepted, limit)
+		}
+	}
+
+	for _, a := range slices.Concat(trusted, claimed[:accepted]) {
+		updateIndex(p.occupied, a, occupant, sign)
+	}
+	if sign > 0 && accepted < len(claimed) {
+		p.overLimit.Insert(occupant)
+	} else {
+		p.overLimit.Delete(occupant)
+	}
+	return len(trusted)+len(claimed) > 0
+}
+
+// inRanges returns the addresses that are in the pool's ranges.
+func (p *poolState) inRanges(addresses []netip.Addr) (inside []netip.Addr) {
+	for _, a := range addresses {
+		if p.allocator(a).index(a) >= 0 {
+			inside = append(inside, a)
+		}
+	}
+	return inside
+}
+
+// isOccupied reports whether an address that is not allocated belongs to a known host. pool may be nil.
+func (l *Allocations) isOccupied(pool *poolState, a netip.Addr) bool {
+	return pool != nil && len(pool.occupied[a]) > 0 && !l.isHeld(a)
+}
+
+// occupancy counts the addresses that would be free if no host had them, and returns their occupants in order.
+func (l *Allocations) occupancy(pool *poolState) (count int64, occupants []string) {
+	all := map[string]struct{}{}
+	for a, names := range pool.occupied {
+		if !l.isHeld(a) && !pool.allocator(a).skips(a) {
+			count++
+			maps.Copy(all, names)
+		}
+	}
+	return count, slices.Sorted(maps.Keys(all))
+}
+
+// checkVacant returns a problem if the LoadBalancer must not get an address because another host has it.
+func (c *chooser) checkVacant(pool *poolState, a netip.Addr) *diagnostic.Problem {
+	switch {
+	case c.isOccupied(pool, a):
+		return diagnostic.Problemf(clusterv1.ReasonAddressInUse,
+			"The address %s belongs to a Node, a proxy or a gateway. "+
+				"Request another address, or ask the hub administrator to check the status of address pool %s.", a, pool.Name)
+	case c.search == forReplacement && c.avoids(a):
+		return diagnostic.Problemf(clusterv1.ReasonAddressInUse, "Address pool %s has no other address.", pool.Name)
+	}
+	return nil
+}

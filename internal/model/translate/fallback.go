@@ -1,0 +1,138 @@
+package translate
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const kubeProxyHealthPort = 10256
+
+// Fallbacks returns the fallbacks for the checks of Nodes in s, a tenant's part of a Config. They
+// combine a port only with the targets for which s permits it.
+func (b *Builder) Fallbacks(id lb.TenantID, s *lb.Snapshot) lb.Fallbacks {
+	n := b.namespaces[string(id)]
+	if n == nil {
+		return nil
+	}
+
+	c := fallbackCollector{
+		builder:   b,
+		namespace: n,
+		snapshot:  s,
+		byKey:     map[fallbackKey]*lb.Fallback{},
+		portLists: map[portListKey]int{},
+		result:    lb.Fallbacks{},
+	}
+	for _, f := range s.Frontends {
+		l := n.loadBalancers[f.ID.LoadBalancer]
+		if l == nil || l.object == nil {
+			continue
+		}
+		for _, p := range s.PoolsOf(f) {
+			c.add(p, f.ID.Protocol, v1alpha1.OriginOf(l.object), l.object)
+		}
+	}
+	for _, r := range s.Routes {
+		var origin v1alpha1.Origin
+		if source := n.routes[routeKey(r.Name)]; source != nil && source.object != nil {
+			origin = v1alpha1.OriginOf(source.object)
+		}
+		for _, pool := range slices.Sorted(maps.Keys(r.Backends)) {
+			c.add(s.Pools[pool], lb.TCP, origin, nil)
+		}
+	}
+	return c.result
+}
+
+type fallbackKey struct {
+	group lb.GroupID
+	check lb.Check
+}
+
+type portListKey struct {
+	fallback        *lb.Fallback
+	originNamespace string
+}
+
+type fallbackCollector struct {
+	builder   *Builder
+	namespace *namespace
+	snapshot  *lb.Snapshot
+	byKey     map[fallbackKey]*lb.Fallback
+	// portLists holds indexes into Fallback.TCPPorts.
+	portLists map[portListKey]int
+	result    lb.Fallbacks
+}
+
+// add records the port of p, if its targets are Nodes. l is nil for the pool of a Route.
+func (c *fallbackCollector) add(p *lb.Pool, protocol lb.Protocol, origin v1alpha1.Origin, l *clusterv1.LoadBalancer) {
+	if p == nil || !c.checksNodes(p) {
+		return
+	}
+
+	key := fallbackKey{p.Group, p.Check}
+	f := c.byKey[key]
+	if f == nil {
+		f = newFallback(c.snapshot.Groups[p.Group], l)
+		f.BypassesNodes = c.builder.socketsBypassNodes(c.namespace, c.snapshot.Groups[p.Group])
+		c.byKey[key] = f
+		c.result[p.Check] = append(c.result[p.Check], f)
+	}
+
+	switch {
+	case p.Port == lb.DiscardPort: // The Service has no node ports.
+	case protocol == lb.TCP:
+		c.addTCPPort(f, origin, p.Port)
+	default:
+		f.OtherPort = p.Port
+	}
+}
+
+func (c *fallbackCollector) addTCPPort(f *lb.Fallback, origin v1alpha1.Origin, port uint16) {
+	key := portListKey{f, origin.Namespace}
+	i, exists := c.portLists[key]
+	if !exists {
+		i = len(f.TCPPorts)
+		c.portLists[key] = i
+		f.TCPPorts = append(f.TCPPorts, nil)
+	}
+	f.TCPPorts[i] = append(f.TCPPorts[i], port)
+}
+
+// checksNodes reports whether p has targets, and asks kube-proxy or its replacement about them.
+func (c *fallbackCollector) checksNodes(p *lb.Pool) bool {
+	group := c.snapshot.Groups[p.Group]
+	if p.Check.Kind != lb.CheckHTTP || group == nil || len(group.Targets) == 0 {
+		return false
+	}
+	if p.Check.Port == kubeProxyHealthPort { // The copies for a MultiClusterService lack the label.
+		return true
+	}
+	g := c.namespace.targetGroups[group.Targets[0].TargetGroup]
+	return g != nil && g.object.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
+}
+
+// newFallback returns a Fallback without ports. l may be nil.
+func newFallback(g *lb.Group, l *clusterv1.LoadBalancer) *lb.Fallback {
+	f := &lb.Fallback{}
+	ready := sets.New[string]()
+	if l != nil && l.Spec.HealthCheck != nil {
+		f.Local = true
+		ready.Insert(strings.Split(l.Annotations[v1alpha1.AnnotationReadyTargets], ",")...)
+	}
+
+	for i := range g.Targets {
+		if t := &g.Targets[i]; !t.Draining && (!f.Local || ready.Has(t.Name)) {
+			f.Nodes = append(f.Nodes, t.Address)
+		}
+	}
+	slices.SortFunc(f.Nodes, netip.Addr.Compare)
+	return f
+}

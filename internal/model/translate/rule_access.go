@@ -1,0 +1,141 @@
+package translate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+const defaultBurstMultiplier = 5
+
+func (c *ruleConverter) convertAuthentication() error {
+	if in := c.in.BasicAuth; in != nil && !c.servesOnlyChallenges() {
+		if !isPrintable(in.Realm) || strings.ContainsAny(in.Realm, `"\`) {
+			return errors.New("the realm has a quote, a backslash or a character that is not ASCII; remove it")
+		}
+		c.out.BasicAuth = &lb.BasicAuth{Realm: in.Realm, Credentials: in.Credentials}
+	}
+
+	if in := c.in.ExternalAuth; in != nil && (!isSubrequest(in) || !c.servesOnlyChallenges()) {
+		auth, err := c.externalAuth(in)
+		if err != nil {
+			return err
+		}
+		c.out.ExternalAuth = auth
+	}
+
+	c.out.SatisfyAny = c.in.SatisfyAny && c.out.Authenticates()
+	return nil
+}
+
+func isSubrequest(auth *v1alpha1.ExternalAuth) bool {
+	return auth.Style == "" || auth.Style == v1alpha1.ExternalAuthSubrequest
+}
+
+// servesOnlyChallenges reports whether the rule's backend gets only HTTP-01 challenges. A certificate
+// authority cannot authenticate, so ingress-nginx exempts such rules too.
+func (c *ruleConverter) servesOnlyChallenges() bool {
+	rewrites := c.in.RewritePath != "" || c.in.RewritePrefix != ""
+	return !rewrites && c.out.MatchesOnlyChallenges()
+}
+
+func (c *ruleConverter) externalAuth(in *v1alpha1.ExternalAuth) (*lb.ExternalAuth, error) {
+	out := &lb.ExternalAuth{
+		Forward:         in.Style == v1alpha1.ExternalAuthForward,
+		GRPC:            in.Style == v1alpha1.ExternalAuthGRPC,
+		Host:            lb.Template(in.Host),
+		Path:            lb.Template(in.Path),
+		Method:          cmp.Or(in.Method, http.MethodGet),
+		AllowedHeaders:  lowerCaseNames(in.AllowedHeaders),
+		ResponseHeaders: lowerCaseNames(in.ResponseHeaders),
+		SignInURL:       lb.Template(in.SignInURL),
+		MaxBodyBytes:    int(in.MaxBodyBytes),
+	}
+	if in.Backend != "" {
+		out.Backend = c.backend(".externalAuth.backend", in.Backend)
+		if out.Backend == (lb.BackendID{}) {
+			return nil, fmt.Errorf("the authenticator's backend %q is not available; correct it", in.Backend)
+		}
+	}
+	for _, h := range in.SetHeaders {
+		out.SetHeaders = append(out.SetHeaders, lb.Header{Name: strings.ToLower(h.Name), Value: h.Value, Template: h.Template})
+	}
+	return out, checkExternalAuth(out)
+}
+
+func checkExternalAuth(auth *lb.ExternalAuth) error {
+	if auth.GRPC && auth.Backend == (lb.BackendID{}) {
+		return errors.New("a gRPC authenticator needs a backend; set externalAuth.backend")
+	}
+
+	templates := []lb.Template{auth.Host, auth.Path, auth.SignInURL}
+	for _, h := range auth.SetHeaders {
+		if err := checkHeader(h.Name, h.Value); err != nil {
+			return err
+		}
+		if h.Template {
+			templates = append(templates, lb.Template(h.Value))
+		}
+	}
+	for _, template := range templates {
+		if !isPrintable(string(template)) {
+			return fmt.Errorf("%q has a character that is not ASCII; percent-encode it", template)
+		}
+		if _, err := template.Parts(); err != nil {
+			return err
+		}
+	}
+	if auth.Path != "" && auth.Path[0] != '/' && auth.Path[0] != '$' {
+		return fmt.Errorf("the authenticator's path %q is not a path; start it with a slash", auth.Path)
+	}
+
+	for _, name := range slices.Concat(auth.AllowedHeaders, auth.ResponseHeaders) {
+		if err := checkHeader(name, ""); err != nil {
+			return err
+		}
+	}
+	for _, name := range auth.ResponseHeaders {
+		if isReservedHeader(name) {
+			return fmt.Errorf("header %q cannot be copied from the authenticator; remove it", name)
+		}
+	}
+	return nil
+}
+
+func lowerCaseNames(names []string) (out []string) {
+	for _, name := range names {
+		out = append(out, strings.ToLower(name))
+	}
+	return out
+}
+
+func (c *ruleConverter) convertClientLimits() error {
+	in := c.in.ClientLimits
+	if in == nil {
+		return nil
+	}
+
+	out := &lb.ClientLimits{
+		RequestsPerSecond:  int(in.RequestsPerSecond),
+		RequestsPerMinute:  int(in.RequestsPerMinute),
+		BurstMultiplier:    int(cmp.Or(in.BurstMultiplier, defaultBurstMultiplier)),
+		ConcurrentRequests: int(in.ConcurrentRequests),
+	}
+	for _, text := range in.ExemptRanges {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			return fmt.Errorf("exempt range %q is not a CIDR; correct it", text)
+		}
+		out.Exempt = append(out.Exempt, prefix.Masked())
+	}
+	slices.SortFunc(out.Exempt, netip.Prefix.Compare)
+	c.out.ClientLimits = out
+	return nil
+}

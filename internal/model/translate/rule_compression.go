@@ -1,0 +1,20 @@
+package translate
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// convertCompression must follow convertDestination. It relies on the CRD to validate the encodings.
+func (c *ruleConverter) convertCompression() error {
+	if in := c.in.Compression; in != nil && len(c.out.Destinations()) > 0 {
+		c.out.Compression = lb.Compression{
+			Gzip:   slices.Contains(in.Encodings, v1alpha1.EncodingGzip),
+			Brotli: slices.Contains(in.Encodings, v1alpha1.EncodingBrotli),
+			Zstd:   slices.Contains(in.Encodings, v1alpha1.EncodingZstd),
+		}
+	}
+	return nil
+}

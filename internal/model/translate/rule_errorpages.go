@@ -1,0 +1,34 @@
+package translate
+
+import (
+	"errors"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// convertErrorPages relies on the CRD to validate the statuses.
+func (c *ruleConverter) convertErrorPages() error {
+	in := c.in.ErrorPages
+	if in == nil || len(in.StatusCodes) == 0 {
+		return nil
+	}
+	// The data plane routes the request for a page by its Host header, which could then name another host.
+	if c.in.RewriteHostname != "" {
+		return errors.New("the rule has both error pages and a rewritten hostname; remove one of them")
+	}
+	headers, err := headerChanges(&v1alpha1.HeaderChanges{Set: in.SetHeaders}, isReservedHeader)
+	if err != nil {
+		return err
+	}
+
+	backend := c.backend(".errorPages", in.Backend)
+	if backend == (lb.BackendID{}) {
+		return nil
+	}
+	c.out.ErrorPages = &lb.ErrorPages{Backend: backend, ProxyErrorsOnly: in.ProxyErrorsOnly, SetHeaders: headers.Set}
+	for _, status := range in.StatusCodes {
+		c.out.ErrorPages.Statuses = append(c.out.ErrorPages.Statuses, int(status))
+	}
+	return nil
+}

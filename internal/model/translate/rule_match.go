@@ -1,0 +1,96 @@
+package translate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/regex"
+)
+
+func (c *ruleConverter) convertMatch() error {
+	m := pathMatch(c.in.Path)
+	m.Method = c.in.Method
+	m.Canary = c.in.Canary
+	m.ToMain = c.in.Canary && c.in.ToMain
+	if c.in.Percent < 100 {
+		m.Percent = int(c.in.Percent)
+	}
+	for _, h := range c.in.Headers {
+		m.Headers = append(m.Headers, lb.HeaderMatch{Name: strings.ToLower(h.Name), Value: h.Value, Regex: h.RegularExpression})
+	}
+	for _, q := range c.in.QueryParams {
+		m.Query = append(m.Query, lb.HeaderMatch{Name: q.Name, Value: q.Value, Regex: q.RegularExpression})
+	}
+	c.out.Match = m
+	return checkMatch(&m)
+}
+
+func pathMatch(in *v1alpha1.PathMatch) lb.Match {
+	if in == nil {
+		return lb.Match{PathType: lb.PathPrefix, Path: "/", Rank: len("/"), Fallback: true}
+	}
+	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Rank: int(in.Rank)}
+	if m.PathType == lb.PathPrefix {
+		m.Path = cmp.Or(strings.TrimRight(in.Value, "/"), "/")
+		m.StringPrefix = in.StringPrefix && m.Path != "/" && m.Path == in.Value
+	}
+	if m.Rank == 0 {
+		m.Rank = len(m.Path)
+	}
+	return m
+}
+
+func checkMatch(m *lb.Match) error {
+	for _, h := range m.Headers {
+		if err := checkHeader(h.Name, h.Value); err != nil {
+			return err
+		}
+	}
+	for _, q := range m.Query {
+		if !isPrintable(q.Name + q.Value) {
+			return fmt.Errorf("query parameter %q has a character that is not ASCII; percent-encode it", q.Name)
+		}
+	}
+	if m.PathType == lb.PathRegex {
+		return nil
+	}
+	return checkPath(m.Path)
+}
+
+// checkExpressions completes checkMatch. expressions holds those of the object's earlier rules.
+func checkExpressions(m *lb.Match, expressions *regex.Set) error {
+	for _, condition := range slices.Concat(m.Headers, m.Query) {
+		if !condition.Regex {
+			continue
+		}
+		if err := checkRegex(condition.Value, expressions); err != nil {
+			return err
+		}
+	}
+	if m.PathType == lb.PathRegex {
+		return checkRegex(m.Path, expressions)
+	}
+	return nil
+}
+
+func checkPath(path string) error {
+	if !strings.HasPrefix(path, "/") || !isPrintable(path) || strings.ContainsAny(path, " ?#") {
+		return fmt.Errorf("%q is not a path; start it with a slash, and percent-encode spaces and special characters", path)
+	}
+	return nil
+}
+
+func checkRegex(text string, expressions *regex.Set) error {
+	err := expressions.Check(text)
+	switch {
+	case err == nil:
+		return nil
+	case regex.IsSyntaxError(err):
+		return fmt.Errorf("%w; use RE2 syntax, which has no lookarounds or backreferences", err)
+	}
+	return fmt.Errorf("regular expression %.60q %w", text, err)
+}

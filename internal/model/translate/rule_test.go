@@ -1,0 +1,148 @@
+package translate_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/test/framework/fields"
+	"sigs.k8s.io/yaml"
+)
+
+// validHosts sets every field of a virtual host and its rules. Only the first element of a list counts.
+const validHosts = `
+- listener: {port: 443, hostname: "*.example.com"}
+  hostnames: ["*.example.com"]
+  wildcardDepth: AnyLabels
+  aliasOf: www.example.com
+  owner: shop
+  strictTransportSecurity: max-age=60
+  certificate: shop
+  certificateIsFallback: true
+  expectsDefaultCertificate: true
+  cipherSuites: [AES128-SHA]
+  passthrough: [{backend: web, weight: 2}]
+  rules:
+  - path: {type: RegularExpression, value: /(.*), rank: 2}
+    headers: [{name: a, value: b, regularExpression: true}]
+    queryParams: [{name: a, value: b, regularExpression: true}]
+    method: GET
+    percent: 10
+    canary: true
+    toMain: true
+    backend: web
+    mirrors: [{backend: web, perMillion: 10}]
+    requestHeaders: &changes {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}
+    responseHeaders: *changes
+    redirectToHTTPS: true
+    rewritePath: /$1
+    rewriteHostname: a.example.com
+    timeout: 30s
+    idleTimeout: 1m
+    maxBodyBytes: 1024
+    sourceRanges: [192.0.2.0/24]
+    cors:
+      allowOrigins: ["*"]
+      wildcardDepth: AnyLabels
+      answerAllPreflights: true
+      allowMethods: GET
+      allowHeaders: a
+      exposeHeaders: b
+      allowCredentials: true
+      maxAgeSeconds: 60
+    basicAuth: {realm: shop, credentials: users}
+    externalAuth:
+      style: Forward
+      backend: web
+      host: a.example.com
+      path: /check
+      method: POST
+      allowedHeaders: [a]
+      setHeaders: [{name: a, value: "${uri}", template: true}]
+      responseHeaders: [b]
+      signInURL: /start
+      maxBodyBytes: 1024
+    satisfyAny: true
+    clientLimits: {requestsPerSecond: 1, requestsPerMinute: 2, burstMultiplier: 3, concurrentRequests: 4, exemptRanges: [192.0.2.0/24]}
+- rules:
+  - split: [{backend: web, weight: 2, priority: 1, requestHeaders: *changes, responseHeaders: *changes}]
+    rewritePrefix: /a
+- rules:
+  - redirect: {scheme: https, port: 8443, statusCode: 301}
+- rules:
+  - denyHost: true
+- rules:
+  - path: {type: Prefix, value: /a, stringPrefix: true}
+    backend: web
+- rules:
+  - {backend: web, clientAuth: true}
+- rules:
+  - response: {statusCode: 301, location: "https://${host}/"}
+    deniedSourceRanges: [192.0.2.0/24]
+- rules:
+  - backend: web
+    affinity: {header: X-Session}
+- rules:
+  - backend: web
+    affinity: {cookie: {name: a, path: /a, domain: example.com, maxAgeSeconds: 60, sameSite: Lax, secure: true}}
+    retry: {attempts: 2, statusCodes: [503], backoff: 1s, attemptTimeout: 5s}
+- rules:
+  - backend: web
+    affinity: {hashKey: "${client}"}
+- rules:
+  - {backend: web, lastResort: true}
+- block: {sourceRanges: [192.0.2.0/24], userAgents: [crawler], referers: ["~spam"]}
+- rules:
+  - backend: web
+    retry: {attempts: 2, idempotentOnly: true}
+    mirrors: [{backend: web}]
+    mirrorHostname: test.example.com
+    responseRewrites: [{target: Location, from: /a, to: /b}]
+    compression: {encodings: [gzip]}
+    errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: "${host}", template: true}]}
+`
+
+func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}}}
+	class.Name = "edge"
+	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{DefaultCertificateForAllHosts: true}}
+	convert := func(host *v1alpha1.VirtualHost) (any, int) {
+		route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{
+			ClassName:    class.Name,
+			LoadBalancer: "ingress",
+			Backends:     []v1alpha1.RouteBackend{{Name: "web", Selector: map[string]string{"a": "b"}, Port: 80}},
+			VirtualHosts: []v1alpha1.VirtualHost{*host},
+		}}
+		model, problems := translate.Route(route, class, tenant, nil)
+		return model, len(problems)
+	}
+	var hosts []*v1alpha1.VirtualHost
+	if err := yaml.UnmarshalStrict([]byte(validHosts), &hosts); err != nil {
+		t.Fatal(err)
+	}
+	examples := func() (copies []*v1alpha1.VirtualHost) {
+		for _, host := range hosts {
+			copies = append(copies, host.DeepCopy())
+		}
+		return copies
+	}
+	for i, host := range hosts {
+		if _, problems := convert(host); problems > 0 {
+			t.Fatalf("example %d is invalid", i)
+		}
+	}
+
+	ignored := fields.Ignored(examples, func(host *v1alpha1.VirtualHost) any {
+		model, _ := convert(host)
+		return model
+	})
+	// Passthrough shares its type with split, but has no headers and no failover.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool {
+		return path == "Passthrough.Priority" || strings.HasPrefix(path, "Passthrough.") && strings.Contains(path, "Headers.")
+	})
+	if len(ignored) > 0 {
+		t.Errorf("these fields have no effect; convert them, and set them in validHosts: %q", ignored)
+	}
+}
