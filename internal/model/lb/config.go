@@ -205,6 +205,9 @@ type Pool struct {
 	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
 	// no limit.
 	DrainTimeout time.Duration
+	// TunnelEntry is true if the targets are the WireGuard ports of proxies. Such flows never end, and
+	// continue on another proxy, so a proxy that shuts down does not wait for them.
+	TunnelEntry bool
 }
 
 // FrontendID identifies a Frontend. It is comparable.

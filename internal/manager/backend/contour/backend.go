@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/overlap"
+	"fairlead.dev/fairlead/internal/manager/quota"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -325,6 +326,6 @@ func (b *Backend) read(ctx context.Context, namespace string) (*inputs, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, in.admission, err = kube.Admit(ctx, c, namespace, in.tenant)
+	_, in.admission, err = quota.Admit(ctx, c, namespace, in.tenant)
 	return in, err
 }

@@ -7,9 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/quota"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -36,7 +36,7 @@ func (s *Backend) Claim(req *backend.Request) backend.Claim {
 
 // Ensure implements backend.Backend.
 func (s *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
-	_, admission, err := kube.Admit(ctx, s.Client, req.LoadBalancer.Namespace, req.Tenant)
+	_, admission, err := quota.Admit(ctx, s.Client, req.LoadBalancer.Namespace, req.Tenant)
 	if err != nil {
 		return backend.Status{}, err
 	}

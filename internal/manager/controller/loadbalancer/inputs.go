@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/backend"
+	"fairlead.dev/fairlead/internal/manager/quota"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
@@ -94,7 +95,7 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 		return err
 	}
 	admit := sync.OnceValues(func() (translate.Admission, error) {
-		_, a, err := kube.Admit(ctx, r.Client, l.Namespace, in.Tenant)
+		_, a, err := quota.Admit(ctx, r.Client, l.Namespace, in.Tenant)
 		return a, err
 	})
 	if in.Unusable, err = allTargetsRejected(l, groups, in.Tenant, admit); err != nil {

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/manager/quota"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -121,7 +122,7 @@ func (r *Reconciler) admit(ctx context.Context, key types.NamespacedName) (*v1al
 	if err != nil {
 		return nil, translate.Admission{}, err
 	}
-	groups, a, err := kube.Admit(ctx, r.Client, key.Namespace, tenant)
+	groups, a, err := quota.Admit(ctx, r.Client, key.Namespace, tenant)
 	if err != nil {
 		return nil, translate.Admission{}, err
 	}

@@ -1,4 +1,5 @@
-package kube
+// Package quota applies a Tenant's quota of targets to the TargetGroups in the manager's cache.
+package quota
 
 import (
 	"context"
