@@ -40,15 +40,21 @@ and their routes, with the policies and filters of other implementations.
 The command is read-only, and does not need Fairlead to be installed. It reads all namespaces of the
 current cluster, or the manifests in --filename. Of a cluster's Secrets, it reads only the metadata.
 
+Manifests must be rendered. The check skips kustomizations, Helm charts, and the objects of Flux and
+Argo CD, and prints the command that renders them.
+
 Exit codes:
   0  nothing is blocked
-  1  something is blocked
+  1  something is blocked, or the check is incomplete because it skipped input
   2  usage, connection or permission error`,
 		Example: `  # Check the current cluster, and write a class for each ingress-nginx controller
   fairlead migrate check --write-classes classes.yaml
 
-  # Check manifests
-  helm template shop ./chart | fairlead migrate check -f - -f ingress-nginx/
+  # Check a kustomization
+  kubectl kustomize overlays/production | fairlead migrate check -f -
+
+  # Check a Helm chart, together with the rendered manifests of the controller
+  helm template shop ./chart | fairlead migrate check -f - -f ingress-nginx.yaml
 
   # List the hosts that are ready
   fairlead migrate check -o json | jq -r '.hosts[] | select(.state == "ready").name'`,
@@ -75,7 +81,8 @@ Exit codes:
 		"file for the IngressClasses and IngressClassParameters that replace ingress-nginx, which the verdicts assume")
 	c.Flags().BoolVar(&o.tunnel, "tunnel", false, "assume that the cluster joins with --tunnel, so that proxies reach its Pods")
 	o.add(c, "json", "yaml")
-	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil, "file or directory to check instead of a cluster, or - for standard input; can be repeated")
+	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil,
+		"file or directory of rendered manifests to check instead of a cluster, or - for standard input; can be repeated")
 	return withUsageExitCode(c)
 }
 

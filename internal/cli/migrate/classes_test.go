@@ -202,7 +202,10 @@ func TestCheckConsidersWhatIsInFrontOfTheController(t *testing.T) {
 		return controllerYAML("") + shopObjectYAML("metallb.io/v1beta1", "IPAddressPool", "a", "addresses: ["+addresses+"]")
 	}
 	firewall := annotated("aws-load-balancer-security-groups: sg-1", "")
-	hostPorts := helmReleaseYAML(nginxChart, "values: {controller: {hostPort: {enabled: true}, service: {type: ClusterIP}}}")
+	hostPorts := strings.NewReplacer(
+		"type: LoadBalancer", "type: ClusterIP",
+		"args:", "ports: [{containerPort: 80, hostPort: 80}]\n        args:",
+	).Replace(controllerYAML(""))
 
 	for name, test := range map[string]struct {
 		controller string

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -15,13 +13,13 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// maxAliasBytes limits what aliases or the copies of a JSON patch add to a document.
+// maxAliasBytes limits what aliases add to a document.
 const maxAliasBytes = 1 << 20
 
 var routingKind = regexp.MustCompile(`^(Ingress|Gateway)(Class)?$|Route$|^Service$|(Security|Traffic)Policy$|^Middleware$`)
 
 // tree is a decoded YAML value of unknown shape. A part that is missing or has another type reads as
-// empty. Trees share their parts, so they are never modified.
+// empty.
 type tree struct{ value any }
 
 func (t tree) fields() map[string]any {
@@ -70,35 +68,6 @@ func (t tree) encode() []byte {
 	return data
 }
 
-// merge applies a JSON merge patch, which is also how Helm merges values.
-func (t tree) merge(patch tree) tree {
-	if patch.value == nil {
-		return t
-	}
-	if patch.fields() == nil {
-		return patch
-	}
-
-	merged := map[string]any{}
-	maps.Copy(merged, t.fields())
-	for key, value := range patch.fields() {
-		if value == nil {
-			delete(merged, key)
-		} else {
-			merged[key] = tree{merged[key]}.merge(tree{value}).value
-		}
-	}
-	return tree{merged}
-}
-
-// with merges value into the field with these keys.
-func (t tree) with(value any, keys ...string) tree {
-	for i := len(keys) - 1; i >= 0; i-- {
-		value = map[string]any{keys[i]: value}
-	}
-	return t.merge(tree{value})
-}
-
 func parseTree(data []byte) (tree, error) {
 	var t tree
 	if utiljson.Unmarshal(data, &t.value) == nil {
@@ -141,23 +110,12 @@ func expandedSize(node *yamlv3.Node, limit int, anchors map[*yamlv3.Node]int) in
 type document struct {
 	tree
 	path string
-	// entry is the outermost kustomization that includes the document, or else path.
-	entry string
-	// buildID identifies a Flux Kustomization that has its own copies of documents. They have it in builtFor.
-	buildID, builtFor int
 }
 
 func (d document) kind() string      { return d.text("kind") }
 func (d document) name() string      { return d.text("metadata.name") }
 func (d document) namespace() string { return d.text("metadata.namespace") }
 func (d document) title() string     { return strings.TrimSpace(d.kind() + " " + d.name()) }
-
-func (d document) is(group, kind string) bool {
-	return d.kind() == kind && strings.HasPrefix(d.text("apiVersion"), group+"/")
-}
-
-// beside resolves a path that is relative to the document.
-func (d document) beside(path string) string { return filepath.Join(filepath.Dir(d.path), path) }
 
 func (d document) affectsRouting() bool {
 	return routingKind.MatchString(d.kind()) || strings.Contains(d.name(), "nginx") || strings.Contains(d.name(), "ingress")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -24,6 +25,8 @@ const (
 	// maxFoundBytes limits a file in a directory, and maxNamedBytes one that the user names.
 	maxFoundBytes = 8 << 20
 	maxNamedBytes = 256 << 20
+
+	stdinPath = "standard input"
 )
 
 var (
@@ -33,44 +36,31 @@ var (
 	routingWords      = regexp.MustCompile(`(?i)ingress|nginx|gateway|route\b|loadbalancer|middleware`)
 )
 
-// fileReader turns the files of a repository into the objects that they would create. References between
-// files reach only the files that the user has passed.
+// fileReader reads rendered manifests, and records the input that it cannot use.
 type fileReader struct {
-	// paths holds the keys of files in the order of reading.
-	paths []string
-	files map[string][]document
-	dirs  sets.Set[string]
-	// included holds the files that count only as a part of a kustomization or a release.
-	included sets.Set[string]
-	// inclusions counts the work of all kustomizations.
-	inclusions int
-	skipped    map[skipReason][]SkippedInput
+	documents []document
+	// visited holds the paths that were read, because the user's paths can overlap.
+	visited sets.Set[string]
+	skipped map[skipReason][]SkippedInput
 }
 
-// ReadFiles reads YAML and JSON manifests. A path is a file, a directory tree, or "-" for stdin. It fails
-// only if a path does not exist. Objects.Skipped lists what it cannot use.
+// ReadFiles reads rendered YAML and JSON manifests. A path is a file, a directory tree, or "-" for stdin. It fails
+// only if a path does not exist. Objects.Skipped lists what it cannot use, including input that needs rendering.
 func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
 	r := &fileReader{
-		files:    map[string][]document{},
-		dirs:     sets.New[string](),
-		included: sets.New[string](),
-		skipped:  map[skipReason][]SkippedInput{},
+		visited: sets.New[string](),
+		skipped: map[skipReason][]SkippedInput{},
 	}
 	for _, path := range paths {
 		if path == "-" {
-			r.read("standard input", stdin, maxNamedBytes)
+			r.read(stdinPath, stdin, maxNamedBytes)
 			continue
 		}
 		if err := r.readPath(filepath.Clean(path)); err != nil {
 			return nil, err
 		}
 	}
-
-	documents := r.buildForFlux(r.kustomize())
-	r.applyGitOps(documents)
-	documents = append(documents, r.renderReleases(documents)...)
-	r.substituteVariables(documents)
-	return r.collect(documents), nil
+	return r.collect(), nil
 }
 
 func (r *fileReader) skip(reason skipReason, path, detail string, important bool) {
@@ -82,6 +72,10 @@ func (r *fileReader) readPath(root string) error {
 	info, err := os.Stat(root)
 	if err != nil {
 		return err
+	}
+	if reason, ok := unrenderedFile(root); ok {
+		r.skip(reason, filepath.Dir(root), "", true)
+		return nil
 	}
 	if !info.IsDir() {
 		r.readFile(root, maxNamedBytes)
@@ -98,7 +92,11 @@ func (r *fileReader) readPath(root string) error {
 		case entry.Name() == ".git":
 			return fs.SkipDir
 		default:
-			r.dirs.Insert(filepath.Clean(path))
+			// Patches and values can change any manifest below this directory, so none of them is checked.
+			if reason, ok := unrenderedDirectory(path); ok {
+				r.skip(reason, filepath.Clean(path), "", true)
+				return fs.SkipDir
+			}
 		}
 		return nil
 	})
@@ -128,14 +126,18 @@ func (r *fileReader) readFile(path string, limit int64) {
 }
 
 func (r *fileReader) read(path string, in io.Reader, limit int64) {
-	if _, known := r.files[path]; known {
+	if r.visited.Has(path) {
 		return
 	}
+	r.visited.Insert(path)
 
 	data, err := io.ReadAll(io.LimitReader(in, limit+1))
 	switch {
 	case err != nil:
 		r.skip(skipUnreadable, path, err.Error(), true)
+	case path == stdinPath && len(bytes.TrimSpace(data)) == 0:
+		// A shell ignores the exit code of a renderer that fails at the start of a pipeline.
+		r.skip(skipEmpty, path, "", true)
 	case int64(len(data)) > limit:
 		r.skip(skipUnreadable, path, fmt.Sprintf("larger than %d MiB", limit>>20), true)
 	case bytes.HasPrefix(data, []byte("\x00GITCRYPT")):
@@ -145,8 +147,6 @@ func (r *fileReader) read(path string, in io.Reader, limit int64) {
 	case templateFile.MatchString(path):
 		r.skip(skipTemplate, path, "", routingWords.Match(data))
 	default:
-		r.paths = append(r.paths, path)
-		r.files[path] = nil
 		for i, text := range splitDocuments(data) {
 			r.parse(path, fmt.Sprintf("document %d", i+1), text)
 		}
@@ -169,7 +169,7 @@ func splitDocuments(data []byte) []string {
 
 func (r *fileReader) parse(path, place, text string) {
 	t, err := parseTree([]byte(text))
-	d := document{tree: t, path: path, entry: path}
+	d := document{tree: t, path: path}
 
 	// A template whose actions are quoted is valid YAML.
 	identity := d.name() + d.namespace()
@@ -186,7 +186,7 @@ func (r *fileReader) parse(path, place, text string) {
 	case d.has("sops.mac"):
 		r.skip(skipEncrypted, path, place, routingWords.MatchString(text))
 	case d.value != nil:
-		r.files[path] = append(r.files[path], flattenList(d)...)
+		r.documents = append(r.documents, flattenList(d)...)
 	}
 }
 
@@ -197,38 +197,25 @@ func flattenList(d document) []document {
 	}
 
 	var items []document
-	itemType := tree{map[string]any{"apiVersion": d.text("apiVersion"), "kind": kind}}
 	for _, item := range d.list("items") {
-		items = append(items, flattenList(document{tree: itemType.merge(item), path: d.path, entry: d.entry})...)
+		// The items of a typed list, such as a ServiceList, can omit their type.
+		fields := map[string]any{"apiVersion": d.text("apiVersion"), "kind": kind}
+		maps.Copy(fields, item.fields())
+		items = append(items, flattenList(document{tree: tree{fields}, path: d.path})...)
 	}
 	return items
 }
 
-// locate finds a path that is relative to the unknown root of the repository of d. It returns "" if there is none.
-func (r *fileReader) locate(d document, relative string) string {
-	for dir := filepath.Dir(d.path); ; dir = filepath.Dir(dir) {
-		path := filepath.Join(dir, relative)
-		if _, isFile := r.files[path]; isFile || r.dirs.Has(path) {
-			return path
-		}
-		if dir == filepath.Dir(dir) {
-			return ""
-		}
-	}
-}
-
-// include returns the documents of a file that another one refers to.
-func (r *fileReader) include(path string) []document {
-	r.included.Insert(path)
-	r.inclusions += len(r.files[path])
-	return r.files[path]
-}
-
 // collect decodes the manifests. Of several definitions of an object, it keeps the first.
-func (r *fileReader) collect(documents []document) *Objects {
+func (r *fileReader) collect() *Objects {
 	o := &Objects{}
 	seen := map[string]document{}
-	for _, d := range documents {
+	for _, d := range r.documents {
+		if reason, ok := unrenderedObject(d); ok {
+			r.skip(reason, d.path, d.title(), true)
+			continue
+		}
+
 		version := d.text("apiVersion")
 		group, _, _ := strings.Cut(version, "/")
 		key := group + " " + d.title()
@@ -241,6 +228,8 @@ func (r *fileReader) collect(documents []document) *Objects {
 		switch {
 		case len(operations) > 0 && (tree{operations[0]}).has("op"):
 			r.skip(skipKustomize, d.path, "a JSON patch without a target", routingWords.MatchString(d.String()))
+		case !routingKind.MatchString(d.kind()) && looksLikeValues(d):
+			r.skip(skipChart, d.path, "possibly the values of a chart", true)
 		case version == "" || d.kind() == "" || d.name() == "":
 			if routingKind.MatchString(d.kind()) {
 				r.skip(skipInvalid, d.path, d.title()+" lacks apiVersion or metadata.name", true)
@@ -252,9 +241,12 @@ func (r *fileReader) collect(documents []document) *Objects {
 			r.skip(skipKustomize, d.path, d.title()+" has no rules, so it may be a patch", true)
 		case isDuplicate:
 			if !reflect.DeepEqual(first.value, d.value) {
-				r.skip(skipDuplicate, d.entry, d.title()+" was taken from "+first.entry, d.affectsRouting())
+				r.skip(skipDuplicate, d.path, d.title()+" was taken from "+first.path, d.affectsRouting())
 			}
 		default:
+			for _, variable := range unsubstitutedVariables(d) {
+				r.skip(skipVariable, d.path, variable+" is not substituted", true)
+			}
 			if err := o.addDocument(d.encode(), metav1.TypeMeta{APIVersion: version, Kind: d.kind()}); err != nil {
 				r.skip(skipInvalid, d.path, d.title()+": "+err.Error(), d.affectsRouting())
 				continue

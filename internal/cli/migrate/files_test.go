@@ -39,9 +39,8 @@ func readRepository(t *testing.T, dir string, wantSkipped map[string]int) *Objec
 	return o
 }
 
-func helmReleaseYAML(chart, spec string) string {
-	return "---\napiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {namespace: edge, name: " + chart + "}\n" +
-		"spec: {chart: {spec: {chart: " + chart + "}}, " + spec + "}\n"
+func helmReleaseYAML(name string) string {
+	return shopObjectYAML("helm.toolkit.fluxcd.io/v2", "HelmRelease", name, "chart: {spec: {chart: "+name+"}}")
 }
 
 func TestReadFilesSurvivesAnyFile(t *testing.T) {
@@ -61,7 +60,7 @@ func TestReadFilesSurvivesAnyFile(t *testing.T) {
 		"secret.yaml":             "kind: Secret\nsops: {mac: x}",
 		"patch.yaml":              "- {op: remove, path: /spec/tls}",
 		"loop/kustomization.yaml": "resources: [.]",
-		"wiki.yaml":               helmReleaseYAML("wiki", "values: {ingress: {enabled: true}}"),
+		"wiki.yaml":               helmReleaseYAML("wiki"),
 	})
 	for name, target := range map[string]string{"self.yaml": "self.yaml", "parent": ".", "device.yaml": os.DevNull} {
 		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {
@@ -70,7 +69,7 @@ func TestReadFilesSurvivesAnyFile(t *testing.T) {
 	}
 
 	o := readRepository(t, dir, map[string]int{
-		"chart": 1, "duplicate": 1, "encrypted": 1, "invalid": 4, "kustomize": 2, "removed-api": 1, "template": 2, "unreadable": 5,
+		"duplicate": 1, "encrypted": 1, "invalid": 4, "kustomize": 2, "release": 1, "removed-api": 1, "template": 2, "unreadable": 5,
 	})
 	var text strings.Builder
 	if err := Check(o).WriteText(&text); err != nil {
@@ -83,115 +82,155 @@ func TestReadFilesSurvivesAnyFile(t *testing.T) {
 	}
 }
 
-func TestReadFilesAppliesOverlaysAndVariables(t *testing.T) {
-	o := readRepository(t, writeRepository(t, map[string]string{
-		"base/kustomization.yaml": "resources: [shop.yaml]",
-		"base/shop.yaml":          ingressYAML("a/shop", `uri: "${request_uri}$${host}"`, "${APP}.${SECRET_DOMAIN}"),
-		"prod/patch.yaml":         "kind: Ingress\nmetadata: {name: shop, annotations: {patched: '${APP/o/i}'}}",
-		"prod/kustomization.yaml": `
-namespace: prod
-resources: [../base]
-patches:
-- path: patch.yaml
-- target: {kind: Ingress}
-  patch: "- {op: replace, path: /spec/ingressClassName, value: internal}"`,
-		"flux/shop.yaml": `
-apiVersion: kustomize.toolkit.fluxcd.io/v1
-kind: Kustomization
-metadata: {name: shop}
-spec: {path: ./prod, postBuild: {substitute: {APP: shop}}}`,
-	}), map[string]int{"variable": 1})
-
-	if len(o.Ingresses) != 1 {
-		t.Fatalf("got %+v, want one Ingress", o.Ingresses)
+func TestCheckSaysHowToRenderInput(t *testing.T) {
+	const (
+		kustomize    = "kubectl kustomize DIRECTORY"
+		helmTemplate = "helm template RELEASE CHART -n NAMESPACE -f VALUES"
+		helmGet      = "helm get manifest RELEASE -n NAMESPACE"
+		fluxBuild    = "flux build kustomization NAME --path DIRECTORY"
+		argoCD       = "argocd app manifests NAME"
+		envsubst     = "flux envsubst --strict <FILE"
+	)
+	flux := shopObjectYAML("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "blog", "path: ./blog")
+	policy := func(spec string) string {
+		return shopObjectYAML("gateway.envoyproxy.io/v1alpha1", "SecurityPolicy", "blog", spec)
 	}
-	ing := o.Ingresses[0]
-	got := []string{ing.Namespace, *ing.Spec.IngressClassName, ing.Spec.Rules[0].Host, ing.Annotations["patched"], ing.Annotations["uri"]}
-	if want := "prod internal shop.secret-domain.invalid ship ${request_uri}${host}"; strings.Join(got, " ") != want {
-		t.Errorf("got %v, want %s", got, want)
-	}
-}
 
-func TestReadFilesRendersTheControllersChart(t *testing.T) {
-	const values = "{controller: {config: {hsts-max-age: 31449600}, service: {enabled: true, loadBalancerIP: 192.0.2.1}}}"
-	for name, files := range map[string]map[string]string{
-		"Flux": {"a.yaml": helmReleaseYAML(nginxChart, "values: "+values)},
-		"valuesFrom": {
-			"a.yaml":             helmReleaseYAML(nginxChart, "valuesFrom: [{kind: ConfigMap, name: values}]"),
-			"kustomization.yaml": "resources: [a.yaml]\nconfigMapGenerator: [{name: values, files: [values.yaml]}]",
-			"values.yaml":        values,
-		},
-		"Argo CD": {
-			"apps/a.yaml": "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: edge}\n" +
-				"spec: {sources: [{chart: ingress-nginx, helm: {valueFiles: [$repo/nginx/values.yaml]}}]}",
-			"nginx/values.yaml": values,
-		},
-		"RKE2": {"a.yaml": "apiVersion: helm.cattle.io/v1\nkind: HelmChartConfig\nmetadata: {name: rke2-ingress-nginx}\n" +
-			"spec: {valuesContent: '" + values + "'}"},
-		"kustomize": {"kustomization.yaml": "helmCharts: [{name: ingress-nginx, valuesInline: " + values + "}]"},
-		"umbrella": {
-			"Chart.yaml":  "dependencies: [{name: ingress-nginx, alias: edge}]",
-			"values.yaml": "edge: " + values,
-		},
-		"umbrella key": {"prod.yaml": "ingress-nginx: " + values},
-		"values":       {"nginx/values.yaml": values},
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := readRepository(t, writeRepository(t, files), nil)
-			controllers := runningControllers(o)
-			if len(controllers) != 1 || len(o.Services) != 1 || len(o.IngressClasses) != 1 {
-				t.Fatalf("got %+v, want one controller with its Service and class", o)
+	tests := []struct{ name, file, text, reason, command string }{
+		{"kustomization", "app/kustomization.yaml", "resources: [shop.yaml]", "kustomize", kustomize},
+		{"kustomization without extension", "app/Kustomization", "resources: [shop.yaml]", "kustomize", kustomize},
+		{"renamed kustomization", "a.yaml", "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization", "kustomize", kustomize},
+		{"chart", "app/Chart.yaml", "apiVersion: v2\nname: app", "chart", helmTemplate},
+		{"values of the controller", "a.yaml", "controller: {config: {hsts: false}}", "chart", helmTemplate},
+		{"values of an umbrella chart", "a.yaml", "ingress-nginx: {controller: {replicaCount: 2}}", "chart", helmTemplate},
+		{"template", "a.yaml", ingressYAML("a/blog", "", "{{ .Values.host }}"), "template", "helm template RELEASE CHART"},
+		{"HelmRelease", "a.yaml", helmReleaseYAML("blog"), "release", helmGet},
+		{"HelmChartConfig", "a.yaml", shopObjectYAML("helm.cattle.io/v1", "HelmChartConfig", "a", ""), "release", helmGet},
+		{"Flux Kustomization", "a.yaml", flux, "flux", fluxBuild},
+		{"Flux Kustomization in kustomization.yaml", "kustomization.yaml", flux, "flux", fluxBuild},
+		{"Application", "a.yaml", shopObjectYAML("argoproj.io/v1alpha1", "Application", "a", ""), "argo-cd", argoCD},
+		{"ApplicationSet", "a.yaml", shopObjectYAML("argoproj.io/v1alpha1", "ApplicationSet", "a", ""), "argo-cd", argoCD},
+		{"variable", "a.yaml", policy(`oidc: {clientID: "${CLIENT}"}`), "variable", envsubst},
+		{"variable with a default", "a.yaml", policy(`oidc: {clientID: "${client:=a}"}`), "variable", envsubst},
+		{"variable in a host", "a.yaml", policy(`hostnames: ["${app}.test"]`), "variable", envsubst},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			dir := writeRepository(t, map[string]string{test.file: test.text, "plain.yaml": ingressYAML("a/shop", "", "shop.test")})
+			r := Check(readRepository(t, dir, map[string]int{test.reason: 1}))
+			if r.OK || len(r.Hosts) != 1 {
+				t.Errorf("got OK %t and %+v, want an incomplete check of shop.test", r.OK, r.Hosts)
 			}
-			config := o.configMap(controllers[0].flags[flagConfigMap])
-			if config == nil || config.Data["hsts-max-age"] != "31449600" || o.Services[0].Spec.LoadBalancerIP != "192.0.2.1" {
-				t.Errorf("got %+v and %+v, want the settings in %s", config, o.Services[0], values)
+
+			var text strings.Builder
+			if err := r.WriteText(&text); err != nil {
+				t.Fatal(err)
+			}
+			for _, want := range []string{test.command + " | kubectl fairlead migrate check -f -", "The check is incomplete"} {
+				if !strings.Contains(text.String(), want) {
+					t.Errorf("missing %q in:\n%s", want, text.String())
+				}
 			}
 		})
 	}
 }
 
-func TestCheckBlocksHostsIfValuesAreMissing(t *testing.T) {
-	manifests := helmReleaseYAML(nginxChart, "valuesFrom: [{kind: Secret, name: values}]") + ingressYAML("a/shop", "", "shop.test")
-	wantStates(t, Check(readText(t, manifests)).Hosts, map[string]State{"shop.test": Blocked})
-}
-
-func TestFluxKustomizationsShareBasesAndComponents(t *testing.T) {
-	deploy := func(name, more string) string {
-		return shopObjectYAML(fluxKustomizeGroup+"/v1", "Kustomization", name, "path: ./base, postBuild: {substitute: {APP: "+name+"}}"+more)
-	}
-	policy := shopObjectYAML("gateway.envoyproxy.io/v1alpha1", "SecurityPolicy", `"${APP}"`,
-		`targetRefs: [{kind: HTTPRoute, name: "${TARGET:-${APP}}"}], oidc: {clientID: a}`)
-	o := readRepository(t, writeRepository(t, map[string]string{
-		"edge.yaml":               edgeGatewayYAML("edge"),
-		"flux.yaml":               deploy("admin", ", components: [../auth]") + deploy("blog", ""),
-		"base/kustomization.yaml": "resources: [route.yaml]",
-		"base/route.yaml":         strings.Replace(editorRouteYAML(""), "namespace: shop, name: editor", `name: "${APP}"`, 1),
-		"auth/kustomization.yaml": "kind: Component\nresources: [policy.yaml]",
-		"auth/policy.yaml":        policy,
-	}), nil)
-
-	var results []Result
-	for _, r := range Check(o).GatewayAPI {
-		results = append(results, r.Result)
-	}
-	wantStates(t, results, map[string]State{"shop/edge": Ready, "shop/admin": Blocked, "shop/blog": Ready})
-}
-
-func TestMissingValueOfOneKeyBlocksOnlyIfItMayRestrict(t *testing.T) {
-	for key, want := range map[string]State{"proxy-real-ip-cidr": Ready, "whitelist-source-range": Blocked, "server-snippet": Blocked} {
-		release := helmReleaseYAML(nginxChart, "valuesFrom: [{kind: Secret, name: a, targetPath: controller.config."+key+"}]")
-		wantStates(t, Check(readText(t, release+ingressYAML("a/shop", "", "shop.test"))).Hosts, map[string]State{"shop.test": want})
-	}
-}
-
-func TestSecretsAndRemoteCRDsAreUnimportant(t *testing.T) {
-	o := readRepository(t, writeRepository(t, map[string]string{
-		"secrets.yaml":       "\x00GITCRYPT\x00\xff",
-		"kustomization.yaml": `resources: ["https://example.com/crds.yaml"]`,
-	}), map[string]int{"encrypted": 1, "kustomize": 1})
-	for _, group := range o.Skipped {
-		if group.Inputs[0].Important {
-			t.Errorf("%+v is important", group)
+func TestReadFilesIgnoresManifestsOfKustomizationsAndCharts(t *testing.T) {
+	for file, reason := range map[string]string{"kustomization.yaml": "kustomize", "Chart.yaml": "chart"} {
+		dir := writeRepository(t, map[string]string{file: "", "templates/shop.yaml": ingressYAML("a/shop", "", "shop.test")})
+		for _, path := range []string{dir, filepath.Join(dir, file)} {
+			if o := readRepository(t, path, map[string]int{reason: 1}); len(o.Ingresses) > 0 {
+				t.Errorf("%s: got %+v, want no Ingress", path, o.Ingresses)
+			}
 		}
+	}
+}
+
+// renderedChart is abridged output of helm template for ingress-nginx, without namespaces.
+const renderedChart = `---
+# Source: ingress-nginx/templates/controller-poddisruptionbudget.yaml
+# PDB is not supported for DaemonSets.
+---
+
+---
+# Source: ingress-nginx/templates/controller-configmap.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: ingress-nginx-controller}
+data:
+  whitelist-source-range: 192.0.2.0/24
+  log-format-upstream: "${remote_addr} $status"
+---
+# Source: ingress-nginx/templates/controller-service.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  annotations:
+  name: ingress-nginx-controller
+spec:
+  type: LoadBalancer
+  loadBalancerSourceRanges: [198.51.100.0/24]
+  ports: [{name: http, port: 80, targetPort: http}, {name: https, port: 443, targetPort: https}]
+---
+# Source: ingress-nginx/templates/controller-deployment.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: ingress-nginx-controller}
+spec:
+  template:
+    spec:
+      containers:
+        - name: controller
+          args:
+            - /nginx-ingress-controller
+            - --publish-service=$(POD_NAMESPACE)/ingress-nginx-controller
+            - --controller-class=k8s.io/ingress-nginx
+            - --configmap=$(POD_NAMESPACE)/ingress-nginx-controller
+---
+# Source: ingress-nginx/templates/controller-ingressclass.yaml
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata: {name: edge}
+spec: {controller: k8s.io/ingress-nginx}
+`
+
+func TestCheckTranslatesRenderedChartFromStandardInput(t *testing.T) {
+	r := Check(readText(t, renderedChart))
+	if len(r.Skipped) > 0 {
+		t.Errorf("skipped %+v, want nothing", r.Skipped)
+	}
+
+	spec := writtenSpec(t, r, "fairlead-edge")
+	if spec.DefaultAnnotations[nginxPrefix+"whitelist-source-range"] != "192.0.2.0/24" || len(spec.SourceRanges) != 1 {
+		t.Errorf("got %+v, want the source ranges of the ConfigMap and the Service", spec)
+	}
+}
+
+func TestCheckOfStandardInputReportsWhetherItIsComplete(t *testing.T) {
+	shop := ingressYAML("a/shop", "", "shop.test") + controllerYAML("")
+	tests := []struct {
+		name, input string
+		hosts       map[string]State
+		ok          bool
+	}{
+		{"rendered", shop, map[string]State{"shop.test": Ready}, true},
+		{"with a HelmRelease", helmReleaseYAML("wiki") + shop, map[string]State{"shop.test": Ready}, false},
+		{"empty", "\n", nil, false},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			r := Check(readText(t, test.input))
+			wantStates(t, r.Hosts, test.hosts)
+			if r.OK != test.ok {
+				t.Errorf("got OK %t with %+v skipped, want %t", r.OK, r.Skipped, test.ok)
+			}
+		})
+	}
+}
+
+func TestEncryptedSecretsLeaveTheCheckComplete(t *testing.T) {
+	dir := writeRepository(t, map[string]string{"secrets.yaml": "\x00GITCRYPT\x00\xff"})
+	if r := Check(readRepository(t, dir, map[string]int{"encrypted": 1})); !r.OK {
+		t.Errorf("got %+v, want no important input", r.Skipped)
 	}
 }

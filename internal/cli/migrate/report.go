@@ -67,7 +67,7 @@ func newFinding(state State, object, format string, args ...any) Finding {
 
 // Report is the result of Check.
 type Report struct {
-	// OK is true if nothing is blocked.
+	// OK is true if nothing is blocked, and no important input was skipped.
 	OK       bool     `json:"ok"`
 	Classes  []Result `json:"classes"`
 	Hosts    []Result `json:"hosts"`
@@ -98,9 +98,11 @@ func Check(objects *Objects) Report {
 		r.Classes = append(r.Classes, c.result)
 		r.Manifests = append(r.Manifests, c.manifests...)
 	}
-	r.OK = countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
 
 	r.Skipped = objects.Skipped
+	_, important := countSkipped(r.Skipped)
+	r.OK = important == 0 && countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
+
 	r.addGateways(objects)
 	if len(r.Hosts)+len(r.Services)+len(r.GatewayAPI) == 0 {
 		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx, no Gateway and no Service of type LoadBalancer.")

@@ -18,7 +18,7 @@ type Skipped struct {
 	Inputs []SkippedInput `json:"inputs"`
 }
 
-// SkippedInput is a file, or a part of one.
+// SkippedInput is a directory, a file, or a part of a file.
 type SkippedInput struct {
 	Path   string `json:"path"`
 	Detail string `json:"detail,omitempty"`
@@ -28,16 +28,24 @@ type SkippedInput struct {
 
 type skipReason struct{ name, remedy string }
 
+// pipeToCheck ends a command that prints manifests.
+const pipeToCheck = " | kubectl fairlead migrate check -f -"
+
 var (
 	skipUnreadable = skipReason{"unreadable", "pass each file or directory with its own --filename, in UTF-8"}
+	skipEmpty      = skipReason{"empty", "check that the command before the pipe succeeds and prints manifests"}
 	skipInvalid    = skipReason{"invalid", "correct the documents that are manifests"}
-	skipTemplate   = skipReason{"template", "pass the output of helm template, or of the tool that renders them"}
-	skipRelease    = skipReason{"chart", "pass the output of helm template, or check the cluster"}
 	skipEncrypted  = skipReason{"encrypted", "pass the output of sops decrypt, or run git-crypt unlock"}
-	skipKustomize  = skipReason{"kustomize", "pass the output of kubectl kustomize"}
 	skipDuplicate  = skipReason{"duplicate", "check one cluster or overlay at a time"}
 	skipRemovedAPI = skipReason{"removed-api", "convert them with kubectl convert"}
-	skipVariable   = skipReason{"variable", "the report has placeholders for them, so pass the output of flux envsubst"}
+
+	skipKustomize = skipReason{"kustomize", "run: kubectl kustomize DIRECTORY" + pipeToCheck}
+	skipChart     = skipReason{"chart", "run: helm template RELEASE CHART -n NAMESPACE -f VALUES" + pipeToCheck}
+	skipTemplate  = skipReason{"template", "render them with their tool, such as: helm template RELEASE CHART" + pipeToCheck}
+	skipRelease   = skipReason{"release", "check the cluster, or run: helm get manifest RELEASE -n NAMESPACE" + pipeToCheck}
+	skipFlux      = skipReason{"flux", "check the cluster, or run: flux build kustomization NAME --path DIRECTORY" + pipeToCheck}
+	skipArgoCD    = skipReason{"argo-cd", "check the cluster, or run for each Application: argocd app manifests NAME" + pipeToCheck}
+	skipVariable  = skipReason{"variable", "check the cluster, or export the variables and run: flux envsubst --strict <FILE" + pipeToCheck}
 )
 
 // groupSkipped sorts the reasons by name, and their important inputs first.
