@@ -164,7 +164,7 @@ func checkAWS(t *testing.T, s *simulator) {
 	if got := addresses[0].IP.As4()[3]; got != 5 {
 		t.Errorf("reserved %s, want the first free address, which ends in 5", addresses[0])
 	}
-	c.succeed("check --no-cluster")
+	c.succeed("check --pre")
 
 	zones := route53.New(route53.Options{Region: "us-east-1", BaseEndpoint: new(s.env["AWS_ENDPOINT_URL"]), Credentials: credentials.NewStaticCredentialsProvider("key", "secret", "")})
 	zone := must(zones.CreateHostedZone(t.Context(), &route53.CreateHostedZoneInput{Name: new("example.com"), CallerReference: new("test")})).HostedZone.Id

@@ -208,7 +208,7 @@ func checkAzure(t *testing.T, s *simulator) {
 	c := s.openShift(t, "Internal", "IPv4", "")
 	c.succeed("reserve")
 	for subnet, want := range map[string]bool{"nodes": true, "with-nat": false} {
-		if out, err := c.run("check --no-cluster --subnet " + subnet); err == nil || strings.Contains(out, "attach a NAT gateway") != want {
+		if out, err := c.run("check --pre --subnet " + subnet); err == nil || strings.Contains(out, "attach a NAT gateway") != want {
 			t.Errorf("check of subnet %s: got %q and %v", subnet, out, err) // The address is unsuitable for the second subnet.
 		}
 	}

@@ -22,7 +22,7 @@ func newCheck(clouds Clouds) *cobra.Command {
 controller. The command prints all findings, and exits with status 1 if any is an error.`,
 		Example: "  fairlead-bootstrap check --install-dir install --kubeconfig install/auth/kubeconfig",
 	}
-	cloudOnly := cmd.Flags().Bool("no-cluster", false, "skip the checks that need a running cluster")
+	cloudOnly := cmd.Flags().Bool("pre", false, "skip the checks that need a running cluster, before the installation")
 	api := in.addKubeFlags(cmd)
 	in.addAddressFlags(cmd)
 	return in.bind(cmd, "table", func(ctx context.Context) error {
@@ -39,7 +39,7 @@ controller. The command prints all findings, and exits with status 1 if any is a
 		}
 		if !*cloudOnly {
 			if err := api.read(ctx, &state); err != nil {
-				return fmt.Errorf("failed to read the cluster: %w. Set --kubeconfig, or --no-cluster before the installation", err)
+				return fmt.Errorf("failed to read the cluster: %w. Set --kubeconfig, or --pre before the installation", err)
 			}
 		}
 		findings, failed := check.Run(state), false

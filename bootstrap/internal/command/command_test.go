@@ -44,7 +44,7 @@ func TestRenderMatchesGoldenFiles(t *testing.T) {
 		"fairlead":          generic + both,
 		"metallb":           generic + " --controller metallb" + both,
 		"options": "render --platform generic --publish Internal --private-address 10.0.0.4 --api-port 443 --external-traffic-policy Cluster" +
-			" --load-balancer-class fairlead.dev/api --annotation fairlead.dev/target-type=Pod",
+			" --class fairlead.dev/api --annotation fairlead.dev/target-type=Pod",
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, _, err := run(t, args)
@@ -97,13 +97,13 @@ func TestCommandsFailWithoutOutput(t *testing.T) {
 		applies + " --zone example.org":                                   "is not in the zone",
 		applies + " --zone example.com --secret-file absent":              "set --secret-file",
 		records + " --stage 2 --bootstrap-address 10.0.0.4":               "the bootstrap host's own address",
-		"dns aply":           "unknown command",
-		"check --no-cluster": "nothing to check",
-		"check --no-cluster --private-address 10.0.0.4 --public-address 10.0.0.4": "both the public and the private address",
-		"wait --service internal-lb":                   "use NAMESPACE/NAME",
-		"wait --kubeconfig absent":                     "set --kubeconfig",
-		"unpublish --user-managed":                     "on your own load balancer",
-		"render --platform aws --infra-id demo" + both: "set --addresses-file",
+		"dns aply":    "unknown command",
+		"check --pre": "nothing to check",
+		"check --pre --private-address 10.0.0.4 --public-address 10.0.0.4": "both the public and the private address",
+		"wait --service internal-lb":                                       "use NAMESPACE/NAME",
+		"wait --kubeconfig absent":                                         "set --kubeconfig",
+		"unpublish --user-managed":                                         "on your own load balancer",
+		"render --platform aws --infra-id demo" + both:                     "set --addresses-file",
 	} {
 		if out, _, err := run(t, args); err == nil || !strings.Contains(err.Error(), want) || out != "" {
 			t.Errorf("%s: got output %q and error %v, want only an error with %q", args, out, err, want)

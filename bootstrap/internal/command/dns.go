@@ -156,13 +156,13 @@ func (d *dnsCommand) records(ctx context.Context, views []string) (out []record,
 func newDNSVerify(clouds Clouds) *cobra.Command {
 	d := &dnsCommand{invocation: invocation{clouds: clouds}}
 	cmd := &cobra.Command{Use: "verify", Short: "Check that each name resolves to exactly its addresses"}
-	server := cmd.Flags().String("resolver", "", "host:port of the DNS server to ask (default: the system's resolver)")
+	server := cmd.Flags().String("dns-resolver", "", "host:port of the DNS server to ask (default: the system's resolver)")
 	return d.bindDNS(cmd, func(ctx context.Context, records []record) error {
 		var errs []error
 		for _, r := range records {
 			found, err := dns.Resolver(*server).LookupHost(ctx, r.Name+".")
 			if e, ok := errors.AsType[*net.DNSError](err); err != nil && (!ok || !e.IsNotFound) {
-				return fmt.Errorf("%w: check --resolver", err)
+				return fmt.Errorf("%w: check --dns-resolver", err)
 			}
 			if slices.Sort(found); !slices.Equal(found, slices.Sorted(slices.Values(r.Addresses))) {
 				errs = append(errs, fmt.Errorf("%s resolves to %s, but stage %d needs %s: correct the record, or wait for its TTL to pass", r.Name, describe(found), d.stage, describe(r.Addresses)))

@@ -28,7 +28,7 @@ type serviceFlags struct {
 func (s *serviceFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&s.policy, "external-traffic-policy", "Local", "Local or Cluster")
-	f.StringVar(&s.class, "load-balancer-class", "", "spec.loadBalancerClass of the Services")
+	f.StringVar(&s.class, "class", "", "spec.loadBalancerClass of the Services")
 	f.StringArrayVar(&s.annotations, "annotation", nil, "KEY=VALUE to set on the Services; can be repeated")
 }
 
@@ -42,7 +42,7 @@ func (s *serviceFlags) options() (render.Options, error) {
 		o.Annotations[key] = value
 	}
 	if s.class != "" && len(validation.IsQualifiedName(s.class)) > 0 {
-		return o, fmt.Errorf("--load-balancer-class is %q: use a name such as fairlead.dev/default", s.class)
+		return o, fmt.Errorf("--class is %q: use a name such as fairlead.dev/default", s.class)
 	}
 	return o, cluster.OneOf("--external-traffic-policy", s.policy, "Local", "Cluster")
 }
