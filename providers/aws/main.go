@@ -23,6 +23,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/healthz"
 )
 
+// systemNamespace holds the Lease for leader election, as config/rbac.yaml allows.
+const systemNamespace = "fairlead-aws-system"
+
 func main() {
 	if err := run(ctrl.SetupSignalHandler()); err != nil {
 		fmt.Fprintln(os.Stderr, "fairlead-aws:", err)
@@ -33,9 +36,9 @@ func main() {
 func run(ctx context.Context) error {
 	var c elb.Config
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}
+	o.LeaderElectionNamespace = systemNamespace
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
-	flag.StringVar(&o.LeaderElectionNamespace, "leader-elect-resource-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
 	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen `address` for /metrics (default: disabled)")
 	flag.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen `address` for /healthz (default: disabled)")
 	flag.StringVar(&c.IdentityNamespace, "identity-namespace", "capa-system", "`namespace` of the Secrets that AWSClusterStaticIdentities refer to")

@@ -68,7 +68,7 @@ func (c *cloud) startProvider(t testing.TB, hub *kubetest.Cluster, args ...strin
 	pod := d.Spec.Template.Spec
 	return kubetest.StartProcess(t, testkit.Command{
 		Path: binary, Env: []string{"AWS_ENDPOINT_URL=" + c.url, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"},
-		Args: append(pod.Containers[0].Args, "--kubeconfig", hub.KubeconfigFor(t, d.Namespace, pod.ServiceAccountName), "--leader-elect-resource-namespace", d.Namespace),
+		Args: append(pod.Containers[0].Args, "--kubeconfig", hub.KubeconfigFor(t, d.Namespace, pod.ServiceAccountName)),
 	})
 }
 

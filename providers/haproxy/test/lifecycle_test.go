@@ -49,7 +49,6 @@ func startLifecycle(t *testing.T, binary string) *lifecycle {
 		"controller",
 		"--resync-period=1s",
 		"--cert-dir", l.clientTLS,
-		"--leader-elect-resource-namespace", systemNamespace,
 		"--kubeconfig", hub.KubeconfigFor(t, systemNamespace, "fairlead-haproxy"),
 	}})
 

@@ -24,6 +24,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/healthz"
 )
 
+// systemNamespace holds the Lease for leader election, as config/rbac.yaml allows.
+const systemNamespace = "fairlead-haproxy-system"
+
 func main() {
 	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 	ctrl.SetLogger(logr.FromSlogHandler(slog.Default().Handler()))
@@ -38,6 +41,7 @@ func main() {
 
 func controllerCommand(certDir *string) *cobra.Command {
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy", LeaderElectionReleaseOnCancel: true}
+	o.LeaderElectionNamespace = systemNamespace
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	var resync time.Duration
 
@@ -45,7 +49,6 @@ func controllerCommand(certDir *string) *cobra.Command {
 	flags := cmd.Flags()
 	flags.AddGoFlagSet(flag.CommandLine) // controller-runtime registers --kubeconfig there.
 	flags.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
-	flags.StringVar(&o.LeaderElectionNamespace, "leader-elect-resource-namespace", "", "namespace of the leader election Lease; defaults to the Pod's")
 	flags.StringVar(&o.Metrics.BindAddress, "metrics-address", "", "listen address for /metrics (default: disabled)")
 	flags.StringVar(&o.HealthProbeBindAddress, "health-address", "", "listen address for /healthz (default: disabled)")
 	flags.DurationVar(&resync, "resync-period", provider.DefaultResync, "interval between checks for drift, and between retries of rejected changes")
