@@ -64,8 +64,6 @@ and nodes run in temporary network namespaces, so the host's network does not ch
 	f := c.Flags()
 	f.BoolVar(&check, "check", false, "run a scripted tour of the features, verify each step and exit")
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane of the proxies: builtin or nftables")
-	f.StringVar(&o.KubeBinary, "kube", "", "path of the binary that runs the Kubernetes control planes (default: $FAIRLEAD_KUBE, or bin/kube in this repository)")
 	f.StringVar(&o.Dir, "dir", "", "directory in which to keep data, logs and kubeconfigs (default: a temporary directory)")
-	f.BoolVar(&o.Keep, "keep", false, "keep the temporary directory")
 	return c
 }

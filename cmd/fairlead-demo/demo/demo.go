@@ -23,10 +23,9 @@ type Options struct {
 	// Dataplane names the data plane that the proxies use. It defaults to builtin. Other data planes
 	// run in network namespaces and need root.
 	Dataplane string
-	// Dir is an empty directory for data, logs and kubeconfigs. It defaults to a temporary directory.
+	// Dir is an empty directory for data, logs and kubeconfigs. It defaults to a temporary directory,
+	// which remains only after a failure.
 	Dir string
-	// Keep retains the temporary directory. It is always retained after a failure.
-	Keep bool
 	// Out receives all output.
 	Out io.Writer
 	// Terminal is true if Out supports ANSI escape sequences.
@@ -54,9 +53,6 @@ func withFleet(ctx context.Context, o Options, out *screen, onCrash func(string)
 	}
 	if err = errors.Join(err, f.Stop()); err != nil {
 		return fmt.Errorf("%w\nlogs are in %s", err, f.Dir)
-	}
-	if o.Keep {
-		return nil
 	}
 	return f.Remove()
 }
