@@ -37,8 +37,6 @@ type TenantOptions struct {
 	Name        string
 	TargetCIDRs []string
 	TargetType  v1alpha1.TargetType
-	// MergeIngressNamespaces sets the field of the Tenant. false leaves an existing Tenant unchanged.
-	MergeIngressNamespaces bool
 	// Tunnel sets the field of the Tenant, unless it is nil.
 	Tunnel *bool
 	// Annotations are set only on a new Tenant.
@@ -66,9 +64,8 @@ func (o *TenantOptions) validate() error {
 func (o *TenantOptions) changes(t *v1alpha1.Tenant) bool {
 	otherCIDRs := len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs)
 	otherType := o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
-	startsMerging := o.MergeIngressNamespaces && !t.Spec.MergeIngressNamespaces
 	otherPath := o.Tunnel != nil && *o.Tunnel != t.Spec.Tunnel
-	return otherCIDRs || otherType || startsMerging || otherPath
+	return otherCIDRs || otherType || otherPath
 }
 
 // tenant returns the named Tenant, or nil if it does not exist.
@@ -118,11 +115,10 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 	t := &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: o.Annotations},
 		Spec: v1alpha1.TenantSpec{
-			TargetCIDRs:            o.TargetCIDRs,
-			TargetType:             o.TargetType,
-			MergeIngressNamespaces: o.MergeIngressNamespaces,
-			AllowHubNodes:          o.allowHubNodes,
-			Tunnel:                 o.enablesTunnel(),
+			TargetCIDRs:   o.TargetCIDRs,
+			TargetType:    o.TargetType,
+			AllowHubNodes: o.allowHubNodes,
+			Tunnel:        o.enablesTunnel(),
 		},
 	}
 	if err := h.Create(ctx, t); err != nil {
@@ -141,7 +137,7 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	if t.DeletionTimestamp != nil {
 		return fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
 	}
-	if len(o.TargetCIDRs) == 0 && o.TargetType == "" && !o.MergeIngressNamespaces && o.Tunnel == nil {
+	if len(o.TargetCIDRs) == 0 && o.TargetType == "" && o.Tunnel == nil {
 		return nil
 	}
 	if o.needsCIDRs(t) {
@@ -154,9 +150,6 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	}
 	if o.TargetType != "" {
 		t.Spec.TargetType = o.TargetType
-	}
-	if o.MergeIngressNamespaces {
-		t.Spec.MergeIngressNamespaces = true
 	}
 	if o.Tunnel != nil {
 		t.Spec.Tunnel = *o.Tunnel
@@ -245,7 +238,7 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if t != nil && t.BoundClusterUID() != "" {
 		if o.changes(t) {
 			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; "+
-				"choose another name, or omit --target-cidr, --target-type, --tunnel and --merge-ingress-namespaces "+
+				"choose another name, or omit --target-cidr, --target-type and --tunnel "+
 				"to get a token for that cluster", o.Name)
 		}
 		h.progress("Tenant %s has already joined, so the token gives access to its objects and TLS keys from anywhere", o.Name)

@@ -35,8 +35,6 @@ func (o *installFlags) addServer(c *cobra.Command) {
 func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs string) {
 	c.Flags().StringSliceVar(&o.TargetCIDRs, "target-cidr", nil, "networks in which the tenant can have targets"+defaultCIDRs)
 	c.Flags().StringVar((*string)(&o.TargetType), "target-type", "", "where proxies send traffic, NodePort or Pod (default: NodePort)")
-	c.Flags().BoolVar(&o.MergeIngressNamespaces, "merge-ingress-namespaces", false,
-		"let the Ingresses of all namespaces use the same hosts, as in ingress-nginx")
 
 	const tunnelUsage = "reach the cluster's Pods through a tunnel that it opens; --tunnel=false switches back (default: as before)"
 	c.Flags().BoolFunc("tunnel", tunnelUsage, func(value string) error {

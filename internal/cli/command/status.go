@@ -15,6 +15,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// watchInterval is the time between the refreshes of status --watch.
+const watchInterval = 2 * time.Second
+
 // hubFlags holds the hub connection and output flags.
 type hubFlags struct {
 	clusterFlags
@@ -72,7 +75,6 @@ func exitStatus(served bool, err error) error {
 func newStatusCommand() *cobra.Command {
 	o := hubFlags{}
 	var watch bool
-	var interval time.Duration
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show problems and a summary of the hub",
@@ -93,9 +95,6 @@ proxy and the hub are synchronized.
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if interval <= 0 {
-				return ExitError{2, fmt.Errorf("--watch-interval %s: must be positive", interval)}
-			}
 			hub, err := o.hub()
 			if err != nil {
 				return ExitError{2, err}
@@ -104,12 +103,11 @@ proxy and the hub are synchronized.
 				return exitStatus(o.status(cmd.Context(), hub, cmd.OutOrStdout()))
 			}
 			o.continuous = true
-			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout(), interval)
+			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout())
 		},
 	}
 	o.add(c, "json", "yaml", "wide")
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh until interrupted")
-	c.Flags().DurationVar(&interval, "watch-interval", 2*time.Second, "time between the refreshes of --watch")
 	return withUsageExitCode(c)
 }
 
@@ -137,8 +135,8 @@ func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) 
 	return v.Healthy, err
 }
 
-func (h *hubFlags) watchStatus(ctx context.Context, hub *inspect.Hub, out io.Writer, interval time.Duration) error {
-	tick := time.NewTicker(interval)
+func (h *hubFlags) watchStatus(ctx context.Context, hub *inspect.Hub, out io.Writer) error {
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
 		healthy, err := h.status(ctx, hub, out)
