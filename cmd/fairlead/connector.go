@@ -13,7 +13,6 @@ import (
 
 func newConnectorCommand(log *app.LogOptions) *cobra.Command {
 	var o app.ConnectorOptions
-	var memoryLimit int64
 	c := &cobra.Command{
 		Use:   "connector",
 		Short: "Carry traffic from the proxies' tunnel to a tenant cluster's Pods",
@@ -24,8 +23,8 @@ The connector reads its key, the proxies and its targets from its own cluster, s
 the agent or the hub is down. On SIGTERM, it moves new connections to the other connector and drains.`,
 		Args: cobra.NoArgs,
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
-			if memoryLimit > 0 && os.Getenv("GOMEMLIMIT") == "" {
-				debug.SetMemoryLimit(memoryLimit / 5 * 4) // The container also pays for the kernel's socket buffers.
+			if o.MemoryLimit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+				debug.SetMemoryLimit(o.MemoryLimit / 5 * 4) // The container also pays for the kernel's socket buffers.
 			}
 			o.Logger = logger
 			return app.RunConnector(ctx, o)
@@ -34,11 +33,9 @@ the agent or the hub is down. On SIGTERM, it moves new connections to the other 
 	f := c.Flags()
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "",
 		"path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
-	f.StringVar(&o.PodName, "pod-name", "", "name of this Pod, fairlead-connector-0 or fairlead-connector-1; required")
+	f.StringVar(&o.PodName, "name", "", "name of this Pod, fairlead-connector-0 or fairlead-connector-1; required")
 	f.DurationVar(&o.DrainTimeout, "shutdown-timeout", time.Minute, "how long open connections can continue after SIGTERM")
-	f.IntVar(&o.MaxConnections, "max-connections", 0, "limit of open TCP connections (default: suits 512 MiB of memory)")
-	f.IntVar(&o.MaxUDPFlows, "max-udp-flows", 0, "limit of UDP flows (default: suits 512 MiB of memory)")
-	f.Int64Var(&memoryLimit, "memory-limit", 0, "the container's memory limit in bytes, for the garbage collector (default: none)")
+	f.Int64Var(&o.MemoryLimit, "memory-limit", 0, "the container's memory limit in bytes, for the garbage collector; above 512 MiB, the limits on connections grow with it (default: none)")
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	addMetricsFlags(c, &o.Metrics)
 	return c

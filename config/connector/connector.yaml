@@ -34,7 +34,7 @@ spec:
         imagePullPolicy: IfNotPresent
         args:
         - connector
-        - --pod-name=$(POD_NAME)
+        - --name=$(POD_NAME)
         - --memory-limit=$(MEMORY_LIMIT)
         - --log-format=json
         - --metrics-address=:8443

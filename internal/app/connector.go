@@ -23,9 +23,9 @@ type ConnectorOptions struct {
 	PodName string
 	// DrainTimeout is how long open connections can continue at shutdown.
 	DrainTimeout time.Duration
-	// MaxConnections and MaxUDPFlows are zero for the defaults.
-	MaxConnections, MaxUDPFlows int
-	Metrics                     MetricsOptions
+	// MemoryLimit is the container's memory limit in bytes, or zero if it is unknown.
+	MemoryLimit int64
+	Metrics     MetricsOptions
 	// HealthAddress is an optional listen address that serves only /healthz and /readyz.
 	HealthAddress string
 	Logger        *slog.Logger
@@ -49,10 +49,9 @@ func RunConnector(ctx context.Context, o ConnectorOptions) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	c, err := tunnelconnector.New(tunnelconnector.Options{
-		Logger:         o.Logger,
-		Registerer:     registry,
-		MaxConnections: o.MaxConnections,
-		MaxUDPFlows:    o.MaxUDPFlows,
+		Logger:      o.Logger,
+		Registerer:  registry,
+		MemoryLimit: o.MemoryLimit,
 	})
 	if err != nil {
 		return fmt.Errorf("creating the connector: %w", err)

@@ -27,6 +27,8 @@ import (
 )
 
 const (
+	// defaultMaxConnections and defaultMaxUDPFlows fit into defaultMemory bytes.
+	defaultMemory         = 512 << 20
 	defaultMaxConnections = 12_000
 	defaultMaxUDPFlows    = 8192
 
@@ -43,8 +45,15 @@ const (
 type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// MaxConnections and MaxUDPFlows have defaults that suit a memory limit of 512 MiB.
-	MaxConnections, MaxUDPFlows int
+	// MemoryLimit is the container's memory limit in bytes, or zero if it is unknown.
+	MemoryLimit int64
+	// MaxUDPFlows replaces the limit on UDP flows in tests.
+	MaxUDPFlows int
+}
+
+// scaleLimit raises a default limit in proportion to a memory limit above defaultMemory.
+func scaleLimit(limit, memory int64) int {
+	return int(limit * max(memory, defaultMemory) / defaultMemory)
 }
 
 // ProxyStatus is the state of the tunnel to one proxy.
@@ -93,8 +102,11 @@ func New(options Options) (*Connector, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.tcp = newTCPForwarder(c.stack, c.targets, c.metrics, cmp.Or(options.MaxConnections, defaultMaxConnections))
-	c.udp = newUDPForwarder(c.stack, c.targets, c.metrics, cmp.Or(options.MaxUDPFlows, defaultMaxUDPFlows))
+
+	maxConnections := scaleLimit(defaultMaxConnections, options.MemoryLimit)
+	maxUDPFlows := cmp.Or(options.MaxUDPFlows, scaleLimit(defaultMaxUDPFlows, options.MemoryLimit))
+	c.tcp = newTCPForwarder(c.stack, c.targets, c.metrics, maxConnections)
+	c.udp = newUDPForwarder(c.stack, c.targets, c.metrics, maxUDPFlows)
 
 	c.device = userspace.New(c.link, c.logger)
 	if err := c.device.Up(); err != nil {

@@ -73,3 +73,11 @@ func FuzzLinkSurvivesAnyTCPHeader(f *testing.F) {
 	f.Add([]byte{12: 0xf0, 13: 2, 20: 9, 21: 0, 22: 2, 23: 4})
 	f.Fuzz(func(_ *testing.T, segment []byte) { clampMSS(segment, 20) })
 }
+
+func TestLimitsGrowWithMemory(t *testing.T) {
+	for memory, want := range map[int64]int{0: 12_000, 256 << 20: 12_000, 512 << 20: 12_000, 768 << 20: 18_000} {
+		if got := scaleLimit(defaultMaxConnections, memory); got != want {
+			t.Errorf("%d bytes allow %d connections, want %d", memory, got, want)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func LaneOf(podName string) (int, error) {
 			return lane, nil
 		}
 	}
-	return 0, fmt.Errorf("--pod-name is %q: it must end with -0 or -1, because a tenant has two connectors", podName)
+	return 0, fmt.Errorf("--name is %q: it must end with -0 or -1, because a tenant has two connectors", podName)
 }
 
 // Run serves until ctx ends, and then drains. core is a client for the core API group.

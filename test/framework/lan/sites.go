@@ -175,7 +175,7 @@ func (s *Site) startConnector(ctx context.Context, lane int) error {
 			fmt.Sprint("--reuid=", connectorUser), fmt.Sprint("--regid=", connectorUser),
 			"--clear-groups", "--bounding-set=-all", "--no-new-privs", "--pdeathsig=keep",
 			"./" + filepath.Base(s.lab.Binary), "connector", "--kubeconfig=" + kubeconfig,
-			fmt.Sprint("--pod-name=fairlead-connector-", lane), "--metrics-address=" + metricsAddress,
+			fmt.Sprint("--name=fairlead-connector-", lane), "--metrics-address=" + metricsAddress,
 		},
 	})
 	if err != nil {
