@@ -14,14 +14,14 @@ import (
 func newEnvoyCommand(log *app.LogOptions) *cobra.Command {
 	s := &app.EnvoySupervisor{}
 	c := &cobra.Command{Use: "envoy", Short: "Supervise the Envoy of a proxy", Hidden: true}
-	c.PersistentFlags().StringVar(&s.ID, "id", os.Getenv("ENVOY_ID"), "name of this Envoy, unique on its host (default: $ENVOY_ID)")
-	c.PersistentFlags().StringVar(&s.SocketDir, "socket-dir", app.DefaultEnvoySocketDir(), "directory that the proxy shares with Envoy")
+	c.PersistentFlags().StringVar(&s.ID, "name", os.Getenv("ENVOY_ID"), "name of this Envoy, unique on its host (default: $ENVOY_ID)")
+	runtimeDir := c.PersistentFlags().String("runtime-dir", app.DefaultRuntimeDir, "runtime directory of the proxy")
 
-	c.AddCommand(newEnvoyRunCommand(s, log), newEnvoyWaitCommand(s))
+	c.AddCommand(newEnvoyRunCommand(s, runtimeDir, log), newEnvoyWaitCommand(s, runtimeDir))
 	return c
 }
 
-func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Command {
+func newEnvoyRunCommand(s *app.EnvoySupervisor, runtimeDir *string, log *app.LogOptions) *cobra.Command {
 	c := &cobra.Command{
 		Use:    "run -- ENVOY [ARGUMENT...]",
 		Short:  "Run Envoy, drain it on SIGTERM, and exit if it hangs",
@@ -29,6 +29,7 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Comm
 		PreRun: func(_ *cobra.Command, args []string) { s.Command = args },
 		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			s.Logger = logger
+			s.SocketDir = app.EnvoySocketDir(*runtimeDir)
 			return s.Run(ctx)
 		}),
 	}
@@ -38,7 +39,7 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, log *app.LogOptions) *cobra.Comm
 	return c
 }
 
-func newEnvoyWaitCommand(s *app.EnvoySupervisor) *cobra.Command {
+func newEnvoyWaitCommand(s *app.EnvoySupervisor, runtimeDir *string) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "wait",
@@ -47,6 +48,8 @@ func newEnvoyWaitCommand(s *app.EnvoySupervisor) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
+
+			s.SocketDir = app.EnvoySocketDir(*runtimeDir)
 			return s.WaitUntilReady(ctx)
 		},
 	}

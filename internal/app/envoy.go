@@ -13,9 +13,9 @@ import (
 // EnvoySupervisor implements `fairlead envoy`.
 type EnvoySupervisor = envoy.Supervisor
 
-// DefaultEnvoySocketDir returns the directory that a proxy with the default --runtime-dir shares with Envoy.
-func DefaultEnvoySocketDir() string {
-	return HTTPOptions{RuntimeDir: DefaultRuntimeDir}.envoySocketDir()
+// EnvoySocketDir returns the directory that a proxy with the given --runtime-dir shares with Envoy.
+func EnvoySocketDir(runtimeDir string) string {
+	return HTTPOptions{RuntimeDir: runtimeDir}.envoySocketDir()
 }
 
 // startPublishingSupervisor works in the background, because a slow or full disk must not delay the proxy.

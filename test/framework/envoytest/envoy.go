@@ -77,7 +77,7 @@ func Command(name, dir, runtimeDir string, o Options) (testkit.Command, error) {
 	if o.Supervisor == "" {
 		args = append(args, "--config-yaml", envoy.MemoryLimitOption(memory))
 	} else {
-		supervisor := []string{o.Supervisor, "envoy", "run", "--id=1", "--socket-dir", sockets, "--memory-limit", memory, "--shutdown-timeout=0", "--"}
+		supervisor := []string{o.Supervisor, "envoy", "run", "--name=1", "--runtime-dir", runtimeDir, "--memory-limit", memory, "--shutdown-timeout=0", "--"}
 		args = append(supervisor, args...)
 	}
 	return testkit.Command{Name: name, Path: args[0], Args: args[1:], Log: filepath.Join(dir, name+".log")}, nil
