@@ -11,7 +11,10 @@ import (
 )
 
 func newAgentCommand(log *app.LogOptions) *cobra.Command {
-	o := app.AgentOptions{LeaderElection: app.DefaultLeaderElection()}
+	o := app.AgentOptions{
+		LeaderElection:        app.DefaultLeaderElection(),
+		TrafficMetricsObjects: app.DefaultTrafficMetricsObjects,
+	}
 	o.LeaderElection.Enabled = false
 	c := &cobra.Command{
 		Use:   "agent",
@@ -56,7 +59,6 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar(&o.Tenant, "tenant", "", "name of this cluster's Tenant in the hub (default: the hub namespace)")
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", true, "also handle Services that have no spec.loadBalancerClass")
-	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "put Fairlead in front of other load balancers, such as MetalLB: each of their Services gets a Fairlead address that forwards traffic to its existing address; a Service opts out with the annotation fairlead.dev/expose-loadbalancer: \"false\"")
 	f.BoolVar(&o.Ingress, "ingress", false, "also serve Ingresses and Gateways; needs permission to read Secrets and create Services (Helm value ingress.enabled, or config/rbac/ingress)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes to point to loopback and link-local addresses")
 	f.StringVar((*string)(&o.NodeAddressType), "node-address-type", "InternalIP", "Node address that proxies connect to, InternalIP or ExternalIP; a Node without one uses the other")
@@ -67,10 +69,8 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.DurationVar(&o.TunnelKeyLifetime, "tunnel-key-lifetime", connectors.DefaultKeyLifetime, "how long a connector uses a WireGuard key")
 	addMetricsFlags(c, &o.Metrics)
 	f.StringVar(&o.TrafficAddress, "traffic-address", "", "listen address for the commands top and logs, behind the Service fairlead-agent-traffic (default: disabled)")
-	f.IntVar(&o.TrafficMetricsObjects, "traffic-metrics-objects", app.DefaultTrafficMetricsObjects, "number of Services, Ingresses and routes that get their own traffic metrics; the others are summed, and 0 disables these metrics")
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election, using a Lease in the tenant cluster's fairlead-system namespace")
-	addLeaderElectionFlags(c, &o.LeaderElection)
 	c.AddCommand(newAgentCleanupCommand(log))
 	return c
 }

@@ -29,14 +29,6 @@ func hideTestFlags(c *cobra.Command, names ...string) {
 	}
 }
 
-// addLeaderElectionFlags adds the leader election timing flags. The caller adds --leader-elect.
-func addLeaderElectionFlags(c *cobra.Command, e *app.LeaderElection) {
-	f := c.Flags()
-	f.DurationVar(&e.LeaseDuration, "leader-elect-lease-duration", e.LeaseDuration, "how long standby replicas wait before taking over a Lease that is not renewed")
-	f.DurationVar(&e.RenewDeadline, "leader-elect-renew-deadline", e.RenewDeadline, "how long the leader tries to renew its Lease before it steps down")
-	f.DurationVar(&e.RetryPeriod, "leader-elect-retry-period", e.RetryPeriod, "interval between attempts to acquire or renew the Lease")
-}
-
 func addTokenLifetimeFlag(c *cobra.Command, lifetime *time.Duration, savedWhere string) {
 	c.Flags().DurationVar(lifetime, "token-lifetime", 0, "keep replacing the hub kubeconfig's ServiceAccount token with tokens of this lifetime, which are saved "+savedWhere+" (default: disabled)")
 }

@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"log/slog"
-	"strings"
 
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli/command"
-	"fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"github.com/spf13/cobra"
 )
@@ -38,15 +36,12 @@ manager, but new ones stay pending.`,
 	f.StringVar(&o.TrafficAddress, "traffic-address", "", "listen address for traffic metrics and access logs, behind the Service fairlead-manager-traffic (default: disabled)")
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
-	addLeaderElectionFlags(c, &o.LeaderElection)
-	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
-	hideTestFlags(c, "controllers")
 	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunneladdr.DefaultAliasRange,
 		"unused IPv4 CIDR that stands for tunneled Pods on the proxy hosts; it needs one /16 for each tunnel, and one more")
 	f.StringVar(&o.AutoJoinServer, "auto-join-server", "", "URL at which agents reach the hub; if set, Cluster API Clusters with the label fairlead.dev/join=true become tenants, which needs more permissions (Helm value autoJoin.server, or config/rbac/auto-join)")
 	f.StringVar(&o.DNSResolver, "dns-resolver", "", "host:port of the DNS server that the DNSResolvable condition asks (default: the system's resolver)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes and joining Clusters to point to loopback and link-local addresses")
-	f.StringVar(&o.ProxyPlacement.DaemonSet, "proxy-daemonset", "", "DaemonSet in fairlead-hosts whose nodes the manager chooses, which needs config/rbac/proxy-placement (default: none)")
-	f.IntVar(&o.ProxyPlacement.MaxNodes, "max-proxy-nodes", 5, "number of nodes on which --proxy-daemonset runs a proxy, or 0 for all")
+	f.StringVar(&o.ProxyPlacement.DaemonSet, "daemonset", "", "the proxies' DaemonSet in fairlead-hosts whose nodes the manager chooses, which needs config/rbac/proxy-placement (default: none)")
+	f.IntVar(&o.ProxyPlacement.MaxNodes, "max-proxy-nodes", 5, "number of nodes on which --daemonset runs a proxy, or 0 for all")
 	return c
 }

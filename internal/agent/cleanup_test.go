@@ -64,15 +64,9 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 	w.delete("goes")
 	w.stop()
 	own := w.filter
-	for _, run := range []struct {
-		f    serviceclaim.Filter
-		left int
-	}{
-		{own, 1}, {own, 0},
-		{serviceclaim.Filter{ClassPrefix: own.ClassPrefix, ExposeLoadBalancers: true}, 0},
-	} {
-		if left, err := service.Cleanup(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
-			t.Errorf("%+v: %d Services, %v", run.f, left, err)
+	for _, want := range []int{1, 0} {
+		if left, err := service.Cleanup(t.Context(), w.tenant.api, own, w.log); err != nil || left != want {
+			t.Errorf("cleaned %d Services (error %v), want %d", left, err, want)
 		}
 		for _, name := range []string{"asks", "quiet", "goes"} {
 			w.waitForCloudOnly(name)

@@ -247,5 +247,5 @@ func cleanupTenant(ctx context.Context, tenant client.Client, o AgentOptions) er
 	return nil
 }
 
-// DefaultTrafficMetricsObjects is the default of --traffic-metrics-objects.
+// DefaultTrafficMetricsObjects bounds the number of series that an agent exports for traffic.
 const DefaultTrafficMetricsObjects = 2000

@@ -54,7 +54,7 @@ type ManagerOptions struct {
 	// TrafficAddress is an optional listen address for traffic metrics and access logs.
 	TrafficAddress string
 	LeaderElection LeaderElection
-	// Controllers lists the controllers to run. If it is empty, all of them run.
+	// Controllers lets tests run only some controllers. If it is empty, all of them run.
 	Controllers []string
 	Intervals   hubmanager.Intervals
 	Logger      *slog.Logger

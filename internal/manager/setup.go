@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -90,11 +89,6 @@ type Options struct {
 
 // Setup adds the controllers to a manager.
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
-	for _, name := range o.Controllers {
-		if !slices.Contains(ControllerNames(), name) {
-			return fmt.Errorf("unknown controller %q; valid controllers are %s", name, strings.Join(ControllerNames(), ", "))
-		}
-	}
 	if err := mgr.GetFieldIndexer().IndexField(ctx, &v1alpha1.Tenant{}, kube.TenantByNamespace, func(obj client.Object) []string {
 		if t, ok := obj.(*v1alpha1.Tenant); ok {
 			return []string{t.NamespaceName()}
@@ -198,7 +192,7 @@ type controller interface {
 	SetupWithManager(*setup.Manager) error
 }
 
-// controllers returns the controllers, keyed by their name in the --controllers flag.
+// controllers returns the controllers, keyed by their name in Options.Controllers.
 func (s *state) controllers(backends backend.Registry) map[string][]controller {
 	m, fencing := s.mgr, setup.Recorder[*v1alpha1.Proxy](s.mgr, "Fence")
 	return map[string][]controller{

@@ -36,14 +36,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// startHub starts a hub with the Foo provider, a Cluster whose LoadBalancer is my-cluster-api, and
-// a manager with the given flags.
+// startHub is like startHubWithoutManager, but also runs a manager with the given flags.
 func startHub(t *testing.T, flags ...string) *kubetest.Cluster {
+	h := startHubWithoutManager(t)
+	run(t, kubetest.Build(t, "cmd/fairlead"), append(flags, "manager", "--leader-elect=false", "--metrics-address=", "--kubeconfig="+h.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"))...)
+	return h
+}
+
+// startHubWithoutManager starts a hub with the Foo provider, and a Cluster whose LoadBalancer is
+// my-cluster-api.
+func startHubWithoutManager(t *testing.T) *kubetest.Cluster {
 	h := kubetest.StartHub(t, testkit.Options{Name: "hub"}, rbac.InstallClusterAPI, rbac.InstallDNS)
 	h.GrantKubeconfigAccess(t)
 	h.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	kubetest.Must(t, testkit.Create(t.Context(), h.RESTConfig(), fooconfig.Manifests))
-	run(t, kubetest.Build(t, "cmd/fairlead"), append(flags, "manager", "--leader-elect=false", "--metrics-address=", "--kubeconfig="+h.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"))...)
 	run(t, kubetest.Build(t, "examples/foo-provider"), "--kubeconfig="+h.KubeconfigFor(t, "foo-provider-system", "foo-provider"), "--addresses="+netip.PrefixFrom(h.Address(200), 29).String())
 	apply(t, h.API, cluster)
 	return h

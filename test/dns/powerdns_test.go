@@ -8,12 +8,15 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/app"
 	capi "fairlead.dev/fairlead/internal/manager/controller/capi"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -35,8 +38,18 @@ func TestPowerDNS(t *testing.T) {
 		pdnsutil --config-dir=. create-zone example.com ns.example.com
 		pdnsutil --config-dir=. add-record example.com taken.default A 192.0.2.1`)
 	run(t, "pdns_server", "--config-dir="+dir)
-	// Without the route controller, the test can write the status of Routes.
-	h := startHub(t, "--dns-resolver="+server, "--controllers=loadbalancer,dns,"+strings.Join(capi.Names(), ","))
+
+	h := startHubWithoutManager(t)
+	managerConfig := h.ConfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager")
+	kubetest.Run(t, "manager", func(ctx context.Context) error {
+		return app.RunManagerWith(ctx, managerConfig, app.ManagerOptions{
+			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
+			DNSResolver: server,
+			// Without the route controller, the test can write the status of Routes.
+			Controllers: append([]string{"loadbalancer", "dns"}, capi.Names()...),
+		})
+	})
+
 	addMachine(t, h.API, "a", h.Address(240).String())
 	l := loadBalancer("my-cluster-api")
 	// retryNow saves the wait for the next poll.

@@ -9,7 +9,7 @@
 {{- end -}}
 {{- if .Values.proxy.enabled -}}
 {{- $permissions = append $permissions "proxy-placement" -}}
-{{- $args = append $args "--proxy-daemonset=fairlead-proxy" -}}
+{{- $args = append $args "--daemonset=fairlead-proxy" -}}
 {{- if hasKey .Values.proxy "maxNodes" }}{{ $args = append $args (printf "--max-proxy-nodes=%d" (int .Values.proxy.maxNodes)) }}{{ end -}}
 {{- end -}}
 {{- with (.Values.tunnel).aliasRange }}{{ $args = append $args (print "--tunnel-alias-range=" .) }}{{ end -}}

@@ -1,4 +1,4 @@
-# Additional manager permissions for --proxy-daemonset.
+# Additional manager permissions for --daemonset.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

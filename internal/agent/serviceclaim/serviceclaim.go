@@ -35,9 +35,6 @@ type Filter struct {
 	ClassPrefix string
 	// Unclassed also selects Services without spec.loadBalancerClass.
 	Unclassed bool
-	// ExposeLoadBalancers puts Fairlead in front of Services that another load balancer serves,
-	// unless they opt out.
-	ExposeLoadBalancers bool
 }
 
 // LeadsToProxies reports whether s requests an external load balancer for the hub's proxies. Serving it would
@@ -62,11 +59,7 @@ func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 		if f.TakesOver(s) {
 			return ClassAnnotation(s), true
 		}
-		text, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]
-		if !set && f.ExposeLoadBalancers {
-			text = "true"
-		}
-		return f.exposedClass(s, text)
+		return f.exposedClass(s, s.Annotations[v1alpha1.AnnotationExposeLoadBalancer])
 	case v1.ServiceTypeNodePort:
 		return f.exposedClass(s, s.Annotations[v1alpha1.AnnotationExposeNodePort])
 	}

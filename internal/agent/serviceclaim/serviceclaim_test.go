@@ -54,7 +54,6 @@ func TestDecide(t *testing.T) {
 		{"deleting, exposed, held by both", onlyClassed, web(fronted("true"), deleting, withBothFinalizers, mark), nil, serviceclaim.Release},
 		{"deleting, exposed, only the cloud finalizer", onlyClassed, web(fronted("true"), deleting, withSharedFinalizer), nil, serviceclaim.Ignore},
 		{"deleting, exposed, cloud finalizer and leftover condition", onlyClassed, web(fronted("true"), deleting, withSharedFinalizer, withAgentCondition), nil, serviceclaim.Release},
-		{"deleting, exposed by default, only the cloud finalizer", serviceclaim.Filter{ExposeLoadBalancers: true}, web(deleting, withSharedFinalizer), nil, serviceclaim.Ignore},
 		{"deleting, NodePort, exposed, another's finalizer", filter, web(exposed("true"), deleting, withSharedFinalizer), nil, serviceclaim.Ignore},
 		{"deleting, foreign class", filter, web(deleting, withSharedFinalizer, classed("example.com/edge")), nil, serviceclaim.Ignore},
 	} {
@@ -123,7 +122,6 @@ func TestOwnedFinalizer(t *testing.T) {
 func TestFilterFronts(t *testing.T) {
 	isDefault := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 	beside := serviceclaim.Filter{ClassPrefix: "fairlead.dev"}
-	all := serviceclaim.Filter{ClassPrefix: "fairlead.dev", ExposeLoadBalancers: true}
 	for _, c := range []struct {
 		name  string
 		f     serviceclaim.Filter
@@ -140,10 +138,7 @@ func TestFilterFronts(t *testing.T) {
 		{"foreign loadBalancerClass, opted in", beside, web(fronted("true"), classed("example.com/lb")), "", true, true},
 		{"opted in, Fairlead is the default", isDefault, web(fronted("true")), "", true, false},
 		{"opted in, Fairlead class", beside, web(fronted("true"), classed("fairlead.dev/edge")), "edge", true, false},
-		{"exposed by default", all, web(), "", true, true},
-		{"exposed by default, opted out", all, web(fronted("false")), "", false, false},
-		{"exposed by default, NodePort", all, web(nodePort), "", false, false},
-		{"exposed by default, Fairlead class", all, web(classed("fairlead.dev/edge")), "edge", true, false},
+		{"opted out", beside, web(fronted("false")), "", false, false},
 	} {
 		class, ours := c.f.Class(c.s)
 		if class != c.class || ours != c.ours || c.f.Fronts(c.s) != c.front {
@@ -220,10 +215,11 @@ func fronted(text string) func(*v1.Service) {
 }
 
 func TestFilterIgnoresServicesThatLeadToProxies(t *testing.T) {
-	filter := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: true, ExposeLoadBalancers: true}
+	filter := serviceclaim.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 	for name, class := range map[string]*string{"no": nil, "own": new("fairlead.dev/edge"), "other": new("example.com/cloud")} {
 		s := &v1.Service{Spec: v1.ServiceSpec{Type: v1.ServiceTypeLoadBalancer, LoadBalancerClass: class}}
 		s.Labels = map[string]string{v1alpha1.LabelExternalLoadBalancer: "", v1alpha1.LabelTakeOver: "true"}
+		s.Annotations = map[string]string{v1alpha1.AnnotationExposeLoadBalancer: "true"}
 		s.Finalizers = []string{serviceclaim.Finalizer}
 		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}}
 

@@ -108,7 +108,7 @@ func (h *sizedHub) start(ctx context.Context, dir string) (err error) {
 		// The Nodes must stay ready without kubelets.
 		Hub:          testkit.Options{Audit: true, ControllerFlags: []string{"--node-monitor-grace-period=1h"}},
 		Prepare:      func(lab *lan.Lab) error { return prepareHubNodes(ctx, lab, h.nodes) },
-		ManagerFlags: []string{"--proxy-daemonset=fairlead-proxy"},
+		ManagerFlags: []string{"--daemonset=fairlead-proxy"},
 	})
 	return err
 }

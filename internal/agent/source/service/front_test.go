@@ -52,7 +52,6 @@ func TestBuildFronting(t *testing.T) {
 		{"applies source ranges", web(fronted("true"), func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }),
 			fronting(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
 		{"invalid annotation", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},
-		{"exposed by default", web(), fronting(), nil},
 	} {
 		w := service.BuildFronting(c.s, "", nil)
 		var problems []string

@@ -30,7 +30,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Name identifies the controllers in logs, metrics and the --controllers flag.
+// Name identifies the controllers in logs, metrics and the manager's Options.Controllers.
 const Name = "dns"
 
 // byRecord indexes LoadBalancers and Routes by the names of the DNSRecords that they claim.

@@ -27,7 +27,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Name identifies the controller in logs, metrics and the --controllers flag.
+// Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "route"
 
 // waitingDelay is how long a Route waits for proxies before its status says so. Proxies normally

@@ -26,7 +26,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Name identifies the controller in logs, metrics and the --controllers flag.
+// Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "tunnel"
 
 // byTunnel indexes the Tenants that have or want a tunnel.

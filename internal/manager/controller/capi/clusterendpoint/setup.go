@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
-// Name identifies the controller in logs, metrics and the --controllers flag.
+// Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "endpoint"
 
 // SetupWithManager adds the controller and its watches to m.

@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
-// Name identifies the controller in logs, metrics and the --controllers flag.
+// Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "targetsync"
 
 // discoveryInterval is how often to check that Machines and Nodes can be watched.

@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Name identifies the controller in logs, metrics and the --controllers flag.
+// Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "unmanagedcluster"
 
 // SetupWithManager adds the controller and its watches to m.
