@@ -39,9 +39,7 @@ func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer
 	}
 	w.setAddresses(s, serviceclaim.InAnnotation, existing)
 	w.setOptions(s)
-	if _, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]; set {
-		w.validateExpose(s, v1alpha1.AnnotationExposeLoadBalancer)
-	}
+	w.validateExpose(s, v1alpha1.AnnotationExposeLoadBalancer)
 	return *w
 }
 
