@@ -15,8 +15,8 @@ import (
 // all) that must have the same version as in the main module, so that they are compiled only once.
 // MetalLB and Cluster API need older Kubernetes libraries, so they share only baseDependencies.
 var sharedDependencies = map[string][]string{
-	"api/go.mod":              nil,
-	"bootstrap/go.mod":        nil,
+	"api/go.mod":                         nil,
+	"bootstrap/go.mod":                   nil,
 	"hack/thirdparty/conformance/go.mod": nil,
 	"hack/thirdparty/kube/go.mod":        nil,
 	"hack/thirdparty/neighbors/go.mod":   nil,
@@ -25,8 +25,8 @@ var sharedDependencies = map[string][]string{
 	"hack/thirdparty/kine/go.mod":        baseDependencies,
 	"hack/thirdparty/capi/go.mod":        baseDependencies,
 	"hack/thirdparty/clusterctl/go.mod":  baseDependencies,
-	"providers/aws/go.mod":    nil,
-	"test/capi/go.mod":        append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
+	"providers/aws/go.mod":               nil,
+	"test/capi/go.mod":                   append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
 }
 
 // baseDependencies are the shared modules that do not depend on Kubernetes.
