@@ -103,6 +103,10 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{- with $.affinity }}{{ $_ = set $pod "affinity" . }}{{ end -}}
 {{- with $.annotations }}{{ $_ = set $object.spec.template.metadata "annotations" . }}{{ end -}}
 {{- include "fairlead.customizePod" (dict "root" $.root "template" $object.spec.template "values" $.values) -}}
+{{- if and (eq $object.kind "Deployment") (include "fairlead.isRelease" $.root) -}}
+{{- /* Hooks cannot read Helm's Secrets, so they learn the running revision here. */ -}}
+{{- $_ = set $object.metadata "annotations" (merge (dict "fairlead.dev/helm-revision" (toString $.root.Release.Revision)) ($object.metadata.annotations | default dict)) -}}
+{{- end -}}
 {{- if $pod.topologySpreadConstraints }}{{ include "fairlead.allowSharedNode" $pod }}{{ end -}}
 {{- if $.without }}{{ $_ = unset $pod "volumes" }}{{ $_ = unset $container "volumeMounts" }}{{ end }}
 ---
@@ -143,9 +147,41 @@ as with "fairlead join". Taints with the prefix "node." are temporary.
 {{ required "set the value image to your Fairlead image; see docs/getting-started.md" .Values.image }}
 {{- end -}}
 
-{{/* fairlead.hook prints a Job that runs "fairlead hook .name .args" as .account at the Helm event .event. */}}
+{{/*
+fairlead.hook prints a Job that runs "fairlead hook .name .args" at the Helm event .event, and an account that has only
+the RBAC .rules. Jobs of one event run in the order of .step, which defaults to 0.
+
+Helm before 3.19 deletes no hook objects after a failure, so each Job deletes its own ClusterRoleBinding when it ends.
+The weights make Helm create the next binding only after that Job has succeeded.
+*/}}
 {{- define "fairlead.hook" }}
+{{- $name := print "fairlead-" .name }}
+{{- $weight := mul 2 (.step | default 0) }}
+{{- $annotations := dict "helm.sh/hook" .event "helm.sh/hook-weight" (toString $weight) "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: {{ $name }}, namespace: fairlead-system, annotations: {{ toJson $annotations }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: {{ $name }}, annotations: {{ toJson $annotations }}}
+rules:
+- {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
+- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterrolebindings], resourceNames: [{{ $name }}], verbs: [delete]}
+{{- if ne .event "pre-upgrade" }}
+# These name the revision that recovers the release after a refusal.
+- {apiGroups: [apps], resources: [deployments], resourceNames: [fairlead-manager, fairlead-agent], verbs: [get]}
+{{- end }}
+{{ .rules }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: {{ $name }}, annotations: {{ toJson $annotations }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
+subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: fairlead-system}]
 {{- $job := include "fairlead.hookJob" . | fromYaml }}
+{{- $_ := set $job.metadata "annotations" (merge $job.metadata.annotations (dict "helm.sh/hook-weight" (add1 $weight | toString)) $annotations) }}
 {{- $values := merge (pick .values "nodeSelector" "tolerations") (.root.Values.hooks | default dict) }}
 {{- include "fairlead.customizePod" (dict "root" .root "template" $job.spec.template "values" $values) }}
 ---
@@ -159,8 +195,6 @@ metadata:
   name: fairlead-{{ .name }}
   namespace: fairlead-system
   annotations:
-    helm.sh/hook: {{ .event }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed{{ if eq .name "uninstall-hub" }},hook-succeeded{{ end }}
 spec:
   backoffLimit: 0
@@ -168,7 +202,7 @@ spec:
   template:
     metadata: {}
     spec:
-      serviceAccountName: {{ .account }}
+      serviceAccountName: fairlead-{{ .name }}
       restartPolicy: Never
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
@@ -179,8 +213,7 @@ spec:
         args:
         - hook
         - {{ .name }}
-        - --release={{ .root.Release.Name }}
-        - --release-namespace={{ .root.Release.Namespace }}
+        - --helm-event={{ .event }}
         {{- range .args }}
         - {{ . }}
         {{- end }}
@@ -193,14 +226,8 @@ spec:
         seccompProfile: {type: RuntimeDefault}
 {{- end -}}
 
-{{/* fairlead.hookAnnotations prints the annotations of an object that exists only while the hooks of these events run. */}}
-{{- define "fairlead.hookAnnotations" -}}
-{{ dict "helm.sh/hook" . "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" | toJson }}
-{{- end -}}
-
 {{/* fairlead.agentRemovalRules prints the RBAC rules with which a hook stops the agent and cleans up after it. */}}
 {{- define "fairlead.agentRemovalRules" -}}
-- {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
 - {apiGroups: [apps], resources: [deployments], resourceNames: [fairlead-agent], verbs: [get, delete]}
 - {apiGroups: [""], resources: [services, services/status], verbs: [list, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status], verbs: [list, patch]}
@@ -212,22 +239,20 @@ spec:
 - {apiGroups: [ingress.fairlead.dev], resources: [ingressclassparameters], verbs: [list]}
 {{- end -}}
 
-{{/* fairlead.releaseAccess lets .account restore the status of the release after its hook has refused one of the .events. */}}
-{{- define "fairlead.releaseAccess" }}
-{{- $annotations := include "fairlead.hookAnnotations" .events }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata: {name: {{ .account }}, namespace: {{ quote .root.Release.Namespace }}, annotations: {{ $annotations }}}
-rules:
-# The Secret's name is unknown here, because a rollback reuses this manifest for a new revision.
-- {apiGroups: [""], resources: [secrets], verbs: [list, update, delete]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: {name: {{ .account }}, namespace: {{ quote .root.Release.Namespace }}, annotations: {{ $annotations }}}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .account }}}
-subjects: [{kind: ServiceAccount, name: {{ .account }}, namespace: fairlead-system}]
+{{/*
+fairlead.checkNamespace refuses a namespace that other people use. Helm keeps the release in Secrets there, and whoever can
+write those chooses the image of the next upgrade or rollback.
+*/}}
+{{- define "fairlead.checkNamespace" -}}
+{{- if include "fairlead.isRelease" . -}}
+{{- $namespace := .Release.Namespace -}}
+{{- if and .Release.IsInstall (eq $namespace "default") -}}
+{{- fail "the release needs a namespace of its own, because whoever can write Secrets in \"default\" could choose Fairlead's image; add --namespace fairlead --create-namespace" -}}
+{{- end -}}
+{{- if has $namespace ((.Values.autoJoin).namespaces | default list) -}}
+{{- fail (printf "autoJoin.namespaces lists %q, which holds this release; whoever can write a Cluster's Secrets there could choose Fairlead's image, so keep Clusters in another namespace" $namespace) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{/*

@@ -39,12 +39,13 @@ externalLoadBalancer:
 
 ingress:
   # Serve the Ingresses and Gateways of this cluster. This lets its agent read all Secrets and ConfigMaps
-  # of the hub. Other tenants do not need it. Most features also need envoy.enabled.
+  # of the hub. Other tenants do not need it.
   enabled: false
 
 envoy:
-  # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants.
-  enabled: false
+  # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants. A hub that serves only Services
+  # and control planes can turn it off.
+  enabled: true
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   image: ""
   # How long a replaced Envoy keeps its WebSockets and other long connections. "helm --wait" includes this time.
@@ -86,9 +87,6 @@ manager:
 proxy:
   # Disable this if all proxies run on other hosts.
   enabled: true
-  # The layer 4 data plane: nftables, or builtin. Restarting a builtin proxy closes its connections.
-  # So does changing this value: each proxy then removes the rules of its previous data plane.
-  dataplane: nftables
   # WireGuard for tunnels to tenants: kernel, or userspace for nodes without that module. userspace mounts
   # /dev/net/tun, and drains each proxy before it restarts.
   wireguard: kernel

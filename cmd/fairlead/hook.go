@@ -11,101 +11,142 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+const (
+	// hookTimeout and hookCleanupTimeout together stay below the 5 minutes for which Helm waits.
+	hookTimeout        = 4 * time.Minute
+	hookCleanupTimeout = 30 * time.Second
+)
+
+// hookOptions holds the flags that all steps of "fairlead hook" share.
+type hookOptions struct {
+	kubeconfig, context string
+	// helmEvent is empty if a user runs the step.
+	helmEvent string
+	withAgent bool
+}
+
+// hookStep is a subcommand of "fairlead hook".
+type hookStep struct {
+	name, summary string
+	// deployment belongs to the Helm release that runs the step.
+	deployment string
+	run        func(context.Context, *install.Hub) error
+}
+
 func newHookCommand() *cobra.Command {
-	var kubeconfig, name string
-	var release client.ObjectKey
+	o := &hookOptions{}
 	c := &cobra.Command{Use: "hook", Short: "Run the steps that the Helm charts run before an upgrade, a rollback or a removal"}
-	c.PersistentFlags().StringVar(&kubeconfig, "kubeconfig", "", "path to the cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
-	c.PersistentFlags().StringVar(&name, "context", "", "name of the kubeconfig context to use")
-	c.PersistentFlags().StringVar(&release.Name, "release", "", "Helm release whose status to restore if the step refuses a rollback or a removal")
-	c.PersistentFlags().StringVar(&release.Namespace, "release-namespace", "default", "namespace of that release")
-	withAgent := c.PersistentFlags().Bool("with-agent", false, "make the steps for the hub include its own agent")
-	add := func(use, short string, run func(context.Context, *install.Hub) error) {
-		c.AddCommand(&cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), 4*time.Minute) // Helm waits for 5 minutes.
-			defer cancel()
-			cfg, err := kubeclient.LoadConfig(kubeconfig, name, "cli")
-			if err != nil {
-				return err
-			}
-			hub := &install.Hub{Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
-			cfg = apiretry.WithRetries(cfg, apiretry.Command{
-				Context: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) },
-				OnRetry: func(err error) { hub.Progress("Waiting for the API server: " + err.Error()) },
-			})
-			hub.Cluster, err = install.ConnectWithoutTimeout(ctx, cfg)
-			if err != nil {
-				return err
-			}
+	c.PersistentFlags().StringVar(&o.kubeconfig, "kubeconfig", "", "path to the cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	c.PersistentFlags().StringVar(&o.context, "context", "", "name of the kubeconfig context to use")
+	c.PersistentFlags().StringVar(&o.helmEvent, "helm-event", "",
+		"event at which Helm runs the step, such as pre-delete; the step then revokes its own permissions when it ends")
+	c.PersistentFlags().BoolVar(&o.withAgent, "with-agent", false, "make the steps for the hub include its own agent")
 
-			err = apiretry.Do(ctx, func() error { return run(ctx, hub) })
-			if err == nil || release.Name == "" {
-				return err
-			}
-			return restoreRelease(cmd.Context(), hub, release, err) // ctx may have ended.
-		}})
+	for _, step := range o.steps() {
+		c.AddCommand(&cobra.Command{
+			Use:   step.name,
+			Short: step.summary,
+			Args:  cobra.NoArgs,
+			RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd, step) },
+		})
 	}
-
-	checkHub := func(ctx context.Context, h *install.Hub) error {
-		if err := h.CheckHubFields(ctx); err != nil || !*withAgent {
-			return err
-		}
-		return h.CheckAgentFields(ctx)
-	}
-	add("check-hub", "Fail if the hub's configuration has fields that this version does not know", checkHub)
-	add("check-agent", "Fail if the agent's configuration has fields that this version does not know", func(ctx context.Context, h *install.Hub) error {
-		return h.CheckAgentFields(ctx)
-	})
-	add("update-crds", "Run check-hub, and apply the CRDs of this version", func(ctx context.Context, h *install.Hub) error {
-		if err := checkHub(ctx, h); err != nil {
-			return err
-		}
-		if err := h.CheckCRDUpdate(ctx); err != nil {
-			return err
-		}
-		return crd.Install(ctx, h.Config)
-	})
-	add("uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", func(ctx context.Context, h *install.Hub) error {
-		if err := h.PrepareUninstall(ctx); err != nil || !*withAgent {
-			return err
-		}
-		return h.StopAgent(ctx, h.Cluster)
-	})
-	add("remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", func(ctx context.Context, h *install.Hub) error {
-		return h.RemoveProxyPods(ctx)
-	})
-	add("uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", func(ctx context.Context, h *install.Hub) error {
-		if err := h.WaitUntilAgentUnused(ctx, h.Cluster); err != nil {
-			return err
-		}
-		if err := h.StopAgent(ctx, h.Cluster); err != nil {
-			return err
-		}
-		return h.RemoveTunnelState(ctx)
-	})
 	return c
 }
 
-// restoreRelease reverts what Helm recorded before it ran a hook that failed. It returns that failure with the outcome.
-func restoreRelease(ctx context.Context, hub *install.Hub, release client.ObjectKey, failure error) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+func (o *hookOptions) steps() []hookStep {
+	const manager, agent = "fairlead-manager", "fairlead-agent"
+	return []hookStep{
+		{"check-hub", "Fail if the hub's configuration has fields that this version does not know", manager, o.checkHub},
+		{"check-agent", "Fail if the agent's configuration has fields that this version does not know", agent, checkAgent},
+		{"update-crds", "Run check-hub, and apply the CRDs of this version", manager, o.updateCRDs},
+		{"uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", manager, o.uninstallHub},
+		{"remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", manager, removeProxies},
+		{"uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", agent, o.uninstallAgent},
+	}
+}
+
+func (o *hookOptions) run(cmd *cobra.Command, step hookStep) error {
+	// The requests of the cleanup need retries too, so this context outlives that of the step.
+	ctx, cancel := context.WithTimeout(cmd.Context(), hookTimeout+hookCleanupTimeout)
 	defer cancel()
+	stepCtx, cancelStep := context.WithTimeout(ctx, hookTimeout)
+	defer cancelStep()
 
-	var restore func(context.Context, client.ObjectKey) error
-	switch {
-	case errors.As(failure, &install.InUseError{}):
-		restore = hub.KeepRelease
-	case errors.Is(failure, install.ErrUnknownFields):
-		restore = hub.CancelRollback
-	default:
-		return failure
+	cfg, err := kubeclient.LoadConfig(o.kubeconfig, o.context, "cli")
+	if err != nil {
+		return err
+	}
+	hub := &install.Hub{Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
+	cfg = apiretry.WithRetries(cfg, apiretry.Command{
+		Context: func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) },
+		OnRetry: func(err error) { hub.Progress("Waiting for the API server: " + err.Error()) },
+	})
+	hub.Cluster, err = install.ConnectWithoutTimeout(stepCtx, cfg)
+	if err != nil {
+		return err
 	}
 
-	if err := apiretry.Do(ctx, func() error { return restore(ctx, release) }); err != nil {
-		return fmt.Errorf("%w. To keep the release instead, run helm rollback with its current revision (%w)", failure, err)
+	err = apiretry.Do(stepCtx, func() error { return step.run(stepCtx, hub) })
+	if o.helmEvent == "" {
+		return err
 	}
-	return fmt.Errorf("%w. The release stays installed", failure)
+	return o.finishHelmHook(ctx, hub, step, err)
+}
+
+// finishHelmHook adds the recovery command to the step's error, if there is one, and revokes the hook's permissions.
+func (o *hookOptions) finishHelmHook(ctx context.Context, hub *install.Hub, step hookStep, stepErr error) error {
+	// A failed upgrade leaves a release that accepts all commands. The other events leave it pending.
+	if stepErr != nil && o.helmEvent != "pre-upgrade" {
+		stepErr = fmt.Errorf("%w. %s", stepErr, hub.RecoveryAdvice(ctx, step.deployment))
+	}
+
+	revokeErr := apiretry.Do(ctx, func() error { return hub.RevokeHook(ctx, step.name) })
+	if stepErr == nil && revokeErr != nil {
+		hub.Progress(revokeErr.Error()) // Helm deletes the binding if all hooks succeed.
+		return nil
+	}
+	return errors.Join(stepErr, revokeErr)
+}
+
+func (o *hookOptions) checkHub(ctx context.Context, h *install.Hub) error {
+	if err := h.CheckHubFields(ctx); err != nil || !o.withAgent {
+		return err
+	}
+	return h.CheckAgentFields(ctx)
+}
+
+func checkAgent(ctx context.Context, h *install.Hub) error { return h.CheckAgentFields(ctx) }
+
+func (o *hookOptions) updateCRDs(ctx context.Context, h *install.Hub) error {
+	if err := o.checkHub(ctx, h); err != nil {
+		return err
+	}
+	if err := h.CheckCRDUpdate(ctx); err != nil {
+		return err
+	}
+	return crd.Install(ctx, h.Config)
+}
+
+func (o *hookOptions) uninstallHub(ctx context.Context, h *install.Hub) error {
+	if err := h.PrepareUninstall(ctx); err != nil || !o.withAgent {
+		return err
+	}
+	return h.StopAgent(ctx, h.Cluster)
+}
+
+func removeProxies(ctx context.Context, h *install.Hub) error { return h.RemoveProxyPods(ctx) }
+
+func (o *hookOptions) uninstallAgent(ctx context.Context, h *install.Hub) error {
+	if err := h.WaitUntilAgentUnused(ctx, h.Cluster); err != nil {
+		return err
+	}
+	if err := h.StopAgent(ctx, h.Cluster); err != nil {
+		return err
+	}
+	if o.helmEvent != "" {
+		return nil // Hooks have no access to Secrets. Helm deletes the tunnel's keys with their namespace.
+	}
+	return h.RemoveTunnelState(ctx)
 }

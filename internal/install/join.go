@@ -217,7 +217,7 @@ func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
 	if err := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: agentName}, d); err != nil {
 		return nil, client.IgnoreNotFound(err)
 	}
-	if release := d.Annotations["meta.helm.sh/release-name"]; release != "" {
+	if release := d.Annotations[AnnotationHelmRelease]; release != "" {
 		return nil, fmt.Errorf("the agent in the cluster at %s belongs to the Helm release %s; "+
 			"check --tenant-context, or use helm to upgrade or remove it", c.Config.Host, release)
 	}

@@ -57,7 +57,7 @@ func TestKubeadmClusterFromClusterAPI(t *testing.T) {
 }
 
 func (l *lab) installFairlead() {
-	l.sh(`helm install fairlead charts/fairlead --set image=fairlead:latest --set "addresses={` + serviceRange + `}" \
+	l.sh(`helm install fairlead charts/fairlead -n fairlead --create-namespace --set image=fairlead:latest --set "addresses={` + serviceRange + `}" \
 		--set proxy.enabled=false --set agent.enabled=false`)
 	l.follow("guides/management-cluster.md", "Option 1: Use an existing hub")
 	enableJoins, _ := l.joinCommands()

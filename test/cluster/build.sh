@@ -75,7 +75,7 @@ ln -s /bin "$root/usr/local/bin"
 pack node kube-proxy "$version"
 
 add bin/envoy
-pack control-plane envoy 1
+pack node envoy 1
 
 go build -C hack/thirdparty/kube -ldflags=-s -o "$root/bin/etcd-server" go.etcd.io/etcd/server/v3
 add sh

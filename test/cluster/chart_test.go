@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build long
 
 package cluster_test
 
@@ -18,12 +18,7 @@ func TestQuickStart(t *testing.T) {
 	g := gettingStarted(hub, tenant)
 
 	for _, invalid := range []string{"10.77.0.200-250", "10.77.0.100-10.77.0.99"} {
-		g.fails("helm install fairlead charts/fairlead --set image=$IMAGE --set 'addresses={"+invalid+"}'", `invalid address range "`+invalid)
-	}
-	// An unset proxy.dataplane means nftables.
-	const flags = "helm template charts/fairlead --set image=$IMAGE --set proxy.dataplane=null | grep -o -e '--dataplane=[^ ]*'"
-	if got := strings.TrimSpace(hub.on(client, g.variables+flags+" | tail -1")); got != "--dataplane=nftables" {
-		t.Errorf("without proxy.dataplane, the last flag is %q, want --dataplane=nftables", got)
+		g.fails("helm install fairlead charts/fairlead -n fairlead --set image=$IMAGE --set 'addresses={"+invalid+"}'", `invalid address range "`+invalid)
 	}
 	g.run("Install")
 	if err := contains("the response", g.run("Expose a Service"), `"hello-`); err != nil {
@@ -59,10 +54,8 @@ func TestQuickStart(t *testing.T) {
 	}
 
 	g.fails("kubectl fairlead leave prod-eu --tenant-context prod-eu", "Service default/hello")
-	out = g.fails("helm uninstall fairlead", "Service default/hello in tenant prod-eu", "Service default/hello in tenant local")
-	t.Log(out)
-	_, err := route.Request(t.Context(), "/")
-	if err := errors.Join(contains("the release", hub.on(client, g.variables+"helm status fairlead"), "STATUS: deployed"), err); err != nil {
+	g.expectRefusal("helm uninstall fairlead -n fairlead", "Service default/hello in tenant prod-eu", "Service default/hello in tenant local")
+	if _, err := route.Request(t.Context(), "/"); err != nil {
 		t.Error(err)
 	}
 
@@ -102,9 +95,5 @@ func TestProxyRemoval(t *testing.T) {
 
 	// The agent chart cannot be removed while it serves a Service.
 	g := guide{env: tenant, variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\n"}
-	g.fails("helm uninstall -n fairlead-system fairlead-agent", "Service default/removal")
-	status := tenant.on(client, g.variables+"helm status -n fairlead-system fairlead-agent")
-	if err := contains("the release", status, "STATUS: deployed"); err != nil {
-		t.Error(err)
-	}
+	g.expectRefusal("helm uninstall fairlead-agent -n fairlead", "Service default/removal")
 }

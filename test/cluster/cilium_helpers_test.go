@@ -47,7 +47,6 @@ func newCiliumLab(t *testing.T) ciliumLab {
 	kubetest.Must(t, errors.Join(errs[:]...))
 	hub, tenant := setupWith(t, func() ([2]*cluster.Cluster, error) { return clusters, installIn(clusters) })
 
-	hub.importEnvoy(hub.Nodes[1])
 	hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
 	hub.kubectl(`patch tenant local --type merge -p '{"spec": {"targetType": "Pod"}}'`)
 
@@ -58,15 +57,6 @@ func newCiliumLab(t *testing.T) ciliumLab {
 		e.kubectl("wait pod/single --for=condition=Ready --timeout=2m")
 	}
 	return ciliumLab{t: t, hub: hub, tenant: tenant}
-}
-
-// importEnvoy gives a worker the image that only control plane nodes have.
-func (e env) importEnvoy(node cluster.Host) {
-	root, err := os.Getwd()
-	kubetest.Must(e.t, err)
-	e.on(node, fmt.Sprintf(`cd %q
-		ctr -n k8s.io images import bin/cluster/control-plane/envoy.tar
-		ctr -n k8s.io images tag test.invalid/envoy:1 "docker.io/$(grep -o 'envoyproxy/.*' config/proxy-envoy/envoy.yaml)"`, root))
 }
 
 func (l ciliumLab) run(name string, test func(ciliumLab)) {

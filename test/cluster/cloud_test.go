@@ -68,7 +68,6 @@ func newCloudLab(t *testing.T) *cloudLab {
 	kubetest.Must(t, errors.Join(errs[:]...))
 
 	hub, tenant := env{c[0], t, c[0]}, env{c[1], t, c[0]}
-	hub.importEnvoy(hub.Nodes[1])
 	for _, e := range []env{hub, tenant} {
 		e.useControlPlaneNode()
 		kubetest.Must(t, testkit.InstallGatewayAPI(t.Context(), e.restConfig()))

@@ -3,7 +3,7 @@
 # "tenant". CONTRIBUTING.md shows how to use it. The commands are:
 #
 #   install                  install Fairlead in empty clusters
-#   prepare [CHANNEL]        enable Envoy, then create the standard or experimental CRDs and the GatewayClass
+#   prepare [CHANNEL]        enable Gateways, then create the standard or experimental CRDs and the GatewayClass
 #   run [PATTERN [FLAG...]]  run the tests that match, and keep the suite's base resources
 #   reload                   restart Fairlead with bin/fairlead.tar and the current charts
 #   logs [LINES]             print the state of both clusters and the logs of all components
@@ -29,7 +29,7 @@ prepare() {
   if [[ ${1:-standard} == experimental ]]; then
     crds=bin/conformance/crd-experimental feature=HTTPRouteRetry
   fi
-  bash test/cluster/testdata/envoy.sh --set "addresses={$range}"
+  bash test/cluster/testdata/enable-ingress.sh --set "addresses={$range}"
   # The agent is already running, so it has to notice the CRDs.
   tenant apply --server-side -f $crds
   tenant wait crd --all --for=condition=Established --timeout=1m
@@ -64,8 +64,8 @@ reload() {
     "tenant -n fairlead-system deployment/fairlead-agent"
   )
   for node in bin/hosts/{hub,tenant}-*; do "$node" ctr -n k8s.io images import "$PWD/bin/fairlead.tar"; done
-  helm --kube-context hub upgrade fairlead charts/fairlead --reset-then-reuse-values
-  helm --kube-context tenant -n fairlead-system upgrade fairlead-agent charts/fairlead-agent --reset-then-reuse-values
+  helm --kube-context hub -n fairlead upgrade fairlead charts/fairlead --reset-then-reuse-values
+  helm --kube-context tenant -n fairlead upgrade fairlead-agent charts/fairlead-agent --reset-then-reuse-values
   for workload in "${workloads[@]}"; do kubectl rollout restart --context $workload; done
   for workload in "${workloads[@]}"; do kubectl rollout status --timeout=2m --context $workload; done
 }

@@ -60,7 +60,6 @@ func TestEnvoyUpgrade(t *testing.T) {
 func newEnvoyLab(t *testing.T) envoyLab {
 	c, err := network.Create(t.Context(), "hub", 2)
 	hub, _ := setupWith(t, func() ([2]*cluster.Cluster, error) { return [2]*cluster.Cluster{c, c}, err })
-	hub.importEnvoy(hub.Nodes[1])
 	hub.on(client, fmt.Sprintf("KUBECONFIG=%s RANGE=%s ECHO_IMAGE=%s DRAIN_SECONDS=%.0f bash test/cluster/testdata/envoy-upgrade.sh",
 		hub.Kubeconfig, addressRange, cluster.EchoImage, envoyDrainTime.Seconds()))
 	return envoyLab{env: hub, address: hub.kubectl("get ingress open -o jsonpath='{..ingress[0].ip}'") + ":80"}
@@ -165,7 +164,7 @@ func (l envoyLab) kill() {
 }
 
 func (l envoyLab) helmUpgrade(flags string) {
-	_, err := shellWithin(6*time.Minute, client, "helm upgrade fairlead charts/fairlead --reuse-values --kubeconfig "+l.Kubeconfig+" "+flags)
+	_, err := shellWithin(6*time.Minute, client, "helm upgrade fairlead charts/fairlead -n fairlead --reuse-values --kubeconfig "+l.Kubeconfig+" "+flags)
 	kubetest.Must(l.t, err)
 }
 

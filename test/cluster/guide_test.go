@@ -85,6 +85,42 @@ func (g guide) fails(script string, texts ...string) string {
 	return out
 }
 
+// expectRefusal runs a Helm command that a hook must refuse, with each of the texts in its message. It checks that the hook
+// has kept no permissions, follows the hook's advice, and checks that the release is deployed again.
+func (g guide) expectRefusal(command string, texts ...string) {
+	g.t.Helper()
+	g.on(client, g.variables+"kubectl -n fairlead-system delete jobs --all --cascade=foreground")
+	// Helm 3.14 does not print the logs of a failed hook.
+	out := g.fails(command+" || { kubectl -n fairlead-system logs -l job-name; false; }", texts...)
+	g.t.Log(out)
+	g.expectNoHookBindings()
+
+	advice := regexp.MustCompile("Run `(helm rollback (\\S+) [^`]+)`, and repeat that once").FindStringSubmatch(out)
+	if advice == nil {
+		g.t.Fatalf("%s printed no recovery command", command)
+	}
+	recovery, release := advice[1], advice[2]
+	if out, err := shell(client, g.variables+"exec 2>&1\n"+recovery); err != nil {
+		if !regexp.MustCompile(`no \w+ with the name \S+ found`).MatchString(out) {
+			g.t.Fatal(err)
+		}
+		g.t.Logf("repeating the recovery after: %s", out)
+		g.on(client, g.variables+recovery)
+	}
+
+	if err := contains("the release", g.on(client, g.variables+"helm status -n fairlead "+release), "STATUS: deployed"); err != nil {
+		g.t.Error(err)
+	}
+}
+
+func (g guide) expectNoHookBindings() {
+	g.t.Helper()
+	const hooks = `jsonpath='{.items[?(@.metadata.annotations.helm\.sh/hook)].metadata.name}'`
+	if left := g.kubectl("get clusterrolebindings,rolebindings -A -o %s", hooks); left != "" {
+		g.t.Errorf("Helm's hooks have kept the bindings %s", left)
+	}
+}
+
 // checkHostIsClean returns an error if a node has Fairlead's rules, addresses or checkpoint.
 func (e env) checkHostIsClean() error {
 	const script = `nft list tables; ip -brief address; ip rule; ls /var/lib/fairlead | sed 's/^/file /'`

@@ -114,7 +114,7 @@ func startOAuth2Proxy(hub, tenant env, apps []string) (address string) {
 // serveIngressesWithEnvoy enables Ingresses unless an earlier test has, and waits for Envoy.
 func serveIngressesWithEnvoy(hub, tenant env) {
 	if tenant.kubectl("get ingressclass fairlead --ignore-not-found -o name") == "" {
-		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/envoy.sh", hub.Kubeconfig, tenant.Kubeconfig))
+		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/enable-ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
 	}
 	hub.kubectl("-n fairlead-hosts wait daemonset/fairlead-envoy --for=jsonpath='{.status.numberReady}'=1 --timeout=2m")
 }

@@ -142,7 +142,7 @@ func preparePopularApps(hub, tenant env) {
 	tenant.kubectl("apply -f %s/00-services.yaml %s", popularDir, popularPods)
 
 	if tenant.kubectl("get ingressclass fairlead --ignore-not-found -o name") == "" {
-		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/envoy.sh", hub.Kubeconfig, tenant.Kubeconfig))
+		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/enable-ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
 	}
 
 	// Only delegated hostnames get the default certificate.

@@ -114,7 +114,7 @@ func TestIngress(t *testing.T) {
 			return err
 		})
 		tenant.kubectl("delete ingress thief --timeout=1m")
-		hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+" upgrade fairlead charts/fairlead --reuse-values --set image=fairlead:next --wait")
+		hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+" upgrade fairlead charts/fairlead -n fairlead --reuse-values --set image=fairlead:next --wait")
 	})
 	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)

@@ -19,8 +19,8 @@ func TestIPv6Only(t *testing.T) {
 	hub.kubectl("create deployment web --image %s", cluster.EchoImage)
 	hub.kubectl(`patch deployment web -p '{"spec": {"template": {"spec": {"containers":
 		[{"name": "echo", "ports": [{"name": "http", "containerPort": 8080}]}]}}}}'`)
-	hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+` install fairlead bin/charts/fairlead --wait \
-		--set 'image=fairlead:latest,addresses={fd00:77::1:1-fd00:77::1:9},envoy.enabled=true,ingress.enabled=true'`)
+	hub.on(client, "helm --kubeconfig "+hub.Kubeconfig+` install fairlead bin/charts/fairlead -n fairlead --create-namespace --wait \
+		--set 'image=fairlead:latest,addresses={fd00:77::1:1-fd00:77::1:9},ingress.enabled=true'`)
 
 	hub.expose("pods", "")
 	hub.expose("nodes", "externalTrafficPolicy: Local")

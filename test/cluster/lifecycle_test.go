@@ -67,7 +67,7 @@ spec:
         ports: [{name: http, containerPort: 8080}]
         resources: {requests: {cpu: 200m}} # Other Pods would starve it while they start.
 END`, h.controlPlane.Name(), cluster.EchoImage)
-	flags := "--set image=fairlead:latest --set 'addresses={" + addressRange + "}' --wait"
+	flags := "--create-namespace --set image=fairlead:latest --set 'addresses={" + addressRange + "}' --wait"
 	for _, section := range []string{"manager", "agent", "hooks"} { // OpenShift assigns such IDs.
 		flags += fmt.Sprintf(` --set-json '%s.podSecurityContext={"runAsUser": 1000680000, "runAsGroup": 0}'`, section)
 	}
@@ -77,7 +77,7 @@ END`, h.controlPlane.Name(), cluster.EchoImage)
 
 func (h twoNodeHub) helm(command, flags string) {
 	h.t.Helper()
-	h.on(client, fmt.Sprintf("helm %s fairlead charts/fairlead --kubeconfig %s %s", command, h.Kubeconfig, flags))
+	h.on(client, fmt.Sprintf("helm %s fairlead charts/fairlead -n fairlead --kubeconfig %s %s", command, h.Kubeconfig, flags))
 }
 
 // waitForAnnouncers waits until exactly these nodes share the addresses.

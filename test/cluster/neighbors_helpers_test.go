@@ -30,7 +30,7 @@ func setupNeighbors(t *testing.T) env {
 	t.Helper()
 	hub, tenant := setup(t)
 	if tenant.kubectl("get ingressclass fairlead --ignore-not-found -o name") == "" {
-		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/envoy.sh", hub.Kubeconfig, tenant.Kubeconfig))
+		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/enable-ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
 	}
 	hub.kubectl("-n fairlead-hosts wait daemonset/fairlead-envoy --for=jsonpath='{.status.numberReady}'=1 --timeout=2m")
 

@@ -46,7 +46,6 @@ func TestOldestVersions(t *testing.T) {
 	}
 	expectServiceNetworkRefused(hub)
 
-	hub.on(client, g.variables+"helm upgrade fairlead bin/charts/fairlead --reuse-values --set envoy.enabled=true --wait")
 	hub.on(client, g.variables+"kubectl fairlead join prod-eu --tenant-context prod-eu --ingress")
 	tenant.expectResponse(tenant.createIngress("hello"), `"hello-`)
 	tenant.kubectl("delete ingress hello --timeout=2m")
@@ -54,9 +53,7 @@ func TestOldestVersions(t *testing.T) {
 
 	g.variables += "IMAGE=fairlead:next\n"
 	g.run("Upgrade")
-	// This version of Helm does not print the logs of a failed hook.
-	const orLogs = "--wait || { kubectl -n fairlead-system logs -l job-name; false; }"
-	g.rollBackPastNewerField("fairlead", orLogs, "tenants.fairlead.dev", "local")
+	g.rollBackPastNewerField("fairlead", tenantCRD, "local")
 	g.run("Uninstall")
 	kubetest.Must(t, hub.checkHostIsClean())
 	expectUninstalled(hub, tenant)

@@ -4,60 +4,116 @@ package cluster_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-func TestRollbackKeepsNewerFields(t *testing.T) {
-	hub, tenant := setup(t)
-	hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/envoy.sh", hub.Kubeconfig, tenant.Kubeconfig))
+const (
+	parametersCRD = "ingressclassparameters.ingress.fairlead.dev"
+	tenantCRD     = "tenants.fairlead.dev"
+	// newerField stands in for a field that a newer version of Fairlead has added.
+	newerField = "spec.newer"
+)
 
-	const (
-		parametersCRD = "ingressclassparameters.ingress.fairlead.dev"
-		parameters    = `{"apiVersion": "ingress.fairlead.dev/v1alpha1", "kind": "IngressClassParameters", "metadata": {"name": "a"}, "spec": {}}`
-	)
+// TestRollbackRefusals checks the refusals of the charts' hooks, and the recovery from them, with the oldest
+// and the newest supported Helm.
+func TestRollbackRefusals(t *testing.T) {
+	hub, tenant := setup(t)
+	hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/enable-ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
+
+	const parameters = `{"apiVersion": "ingress.fairlead.dev/v1alpha1", "kind": "IngressClassParameters", "metadata": {"name": "a"}, "spec": {}}`
 	hub.kubectl("apply -f - <<<'%s'", parameters)
 	tenant.kubectl("apply -f - <<<'%s'", parameters)
+	route := tenant.expose("in-use", "")
 
-	for _, c := range []struct {
-		env
-		namespace, release, crd, object string
-	}{
-		{tenant, "fairlead-system", "fairlead-agent", parametersCRD, "a"},
-		{hub, "default", "fairlead", parametersCRD, "a"},
-		{hub, "default", "fairlead", "tenants.fairlead.dev", "local"},
-	} {
-		g := guide{env: c.env, variables: fmt.Sprintf("export KUBECONFIG=%s HELM_NAMESPACE=%s\n", c.Kubeconfig, c.namespace)}
-		g.rollBackPastNewerField(c.release, "--force-conflicts", c.crd, c.object)
+	// Helm 4 comes first, because it would report conflicts with the fields that Helm 3 has written.
+	for _, helm := range []struct{ version, dir string }{{"v4.", "bin"}, {"v3.14.", "bin/oldest/helm-3.14"}} {
+		t.Run(helm.version+"x", func(t *testing.T) {
+			in := func(e env) guide {
+				e.t = t
+				return guide{env: e, variables: fmt.Sprintf("export KUBECONFIG=%s PATH=$PWD/%s:$PATH\n", e.Kubeconfig, helm.dir)}
+			}
+			hub, tenant := in(hub), in(tenant)
+			kubetest.Must(t, contains("Helm's version", hub.on(client, hub.variables+"helm version --short"), helm.version))
+
+			tenant.expectRefusal("helm uninstall fairlead-agent -n fairlead", "Service default/in-use")
+			hub.expectRefusal("helm uninstall fairlead -n fairlead", "Service default/in-use in tenant tenant")
+
+			tenant.rollBackPastNewerField("fairlead-agent", parametersCRD, "a")
+			hub.rollBackPastNewerField("fairlead", parametersCRD, "a")
+			hub.rollBackPastNewerField("fairlead", tenantCRD, "local")
+			if err := tenant.request(route); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 
-// rollBackPastNewerField simulates a newer version by adding a field to a CRD. Helm must refuse to
-// return to revision 2 until the object no longer uses that field. suffix ends each Helm command.
-func (g guide) rollBackPastNewerField(release, suffix, crd, object string) {
+// rollBackPastNewerField upgrades a release to a newer version, and uses that version's field in an object.
+// Helm must refuse to return to the previous version until the object no longer uses the field.
+func (g guide) rollBackPastNewerField(release, crd, object string) {
 	g.t.Helper()
-	const (
-		addField = `[{"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/newer", "value": {"type": "string"}}]`
-		refusal  = "spec.newer"
-	)
-	upgrade := fmt.Sprintf("helm upgrade %[1]s charts/%[1]s --reuse-values %[2]s", release, suffix)
-	rollback := fmt.Sprintf("helm rollback %s 2 %s", release, suffix)
-
-	g.kubectl("patch crd %s --type json -p '%s'", crd, addField)
+	previous := g.on(client, g.variables+"helm -n fairlead status "+release+" | sed -n 's/^REVISION: //p'")
+	g.on(client, g.variables+"helm upgrade -n fairlead --history-max 0 --reuse-values "+release+" "+g.newerChart(release))
+	if crd == tenantCRD {
+		// The newer version's hook would apply this CRD.
+		const addField = `[{"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/newer", "value": {"type": "string"}}]`
+		g.kubectl("patch crd %s --type json -p '%s'", crd, addField)
+	}
 	g.eventually("the API server stores the field", func() error {
 		return contains("the object", g.kubectl(`patch %s %s --type merge -p '{"spec": {"newer": "deny"}}' -o yaml`, crd, object), "newer: deny")
 	})
 
-	history := g.variables + "helm history " + release
-	before := g.on(client, history)
-	g.t.Log(g.fails(rollback, refusal))
-	if after := g.on(client, history); after != before {
-		g.t.Errorf("the refused rollback changed the history from\n%s\nto\n%s", before, after)
-	}
-	g.fails(upgrade, refusal)
+	rollback := fmt.Sprintf("helm rollback -n fairlead --history-max 0 %s %s", release, previous)
+	g.expectRefusal(rollback, newerField)
+	g.expectUpgradeRefused(release)
 	if err := contains("the object", g.kubectl("get %s %s -o yaml", crd, object), "newer: deny"); err != nil {
 		g.t.Error(err)
 	}
 
 	g.kubectl(`patch %s %s --type merge -p '{"spec": {"newer": null}}'`, crd, object)
 	g.on(client, g.variables+rollback)
+}
+
+// expectUpgradeRefused tries to install the older version with "helm upgrade". For the hub, it also disables the
+// proxies, which the refused upgrade must leave running.
+func (g guide) expectUpgradeRefused(release string) {
+	g.t.Helper()
+	upgrade := fmt.Sprintf("helm upgrade -n fairlead --history-max 0 --reuse-values %[1]s charts/%[1]s", release)
+	if release == "fairlead" {
+		upgrade += " --set proxy.enabled=false"
+	}
+	g.on(client, g.variables+"kubectl -n fairlead-system delete jobs --all --cascade=foreground")
+	g.fails(upgrade+" || { kubectl -n fairlead-system logs -l job-name; false; }", newerField)
+	g.expectNoHookBindings()
+
+	if release == "fairlead" {
+		if deleted := g.kubectl("-n fairlead-hosts get daemonset fairlead-proxy -o jsonpath='{.metadata.deletionTimestamp}'"); deleted != "" {
+			g.t.Error("the refused upgrade has deleted the proxies")
+		}
+	}
+}
+
+// newerChart returns the directory of a copy of a chart that simulates a newer version. Its IngressClassParameters
+// have newerField, and it has an object that the original lacks.
+func (g guide) newerChart(chart string) string {
+	g.t.Helper()
+	dir := filepath.Join(g.t.TempDir(), chart)
+	kubetest.Must(g.t, os.CopyFS(dir, os.DirFS(filepath.Join("bin/charts", chart))))
+
+	const object = "{apiVersion: v1, kind: ConfigMap, metadata: {name: fairlead-newer, namespace: fairlead-system}}\n"
+	kubetest.Must(g.t, os.WriteFile(filepath.Join(dir, "templates/newer.yaml"), []byte(object), 0o644))
+
+	file := filepath.Join(dir, "config/crd/tenant/ingress.fairlead.dev_ingressclassparameters.yaml")
+	definition, err := os.ReadFile(file)
+	kubetest.Must(g.t, err)
+	const specProperties = "\n            properties:\n"
+	kubetest.Must(g.t, contains("the CRD", string(definition), specProperties))
+	edited := strings.Replace(string(definition), specProperties, specProperties+"              newer: {type: string}\n", 1)
+	kubetest.Must(g.t, os.WriteFile(file, []byte(edited), 0o644))
+	return dir
 }

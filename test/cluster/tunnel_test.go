@@ -64,7 +64,7 @@ func TestTunnelClusters(t *testing.T) {
 	eu.step("leaves alone", func(l *tunnelLab) { l.expectOthersUnaffected(l.leave) })
 	us.step("leaves and frees the entry address", func(l *tunnelLab) {
 		l.text = strings.Replace(l.text, "kubectl fairlead leave $TENANT --context hub --tenant-context $TENANT",
-			"helm uninstall fairlead-agent --kube-context $TENANT\nkubectl fairlead leave $TENANT --context hub", 1)
+			"helm uninstall fairlead-agent -n fairlead --kube-context $TENANT\nkubectl fairlead leave $TENANT --context hub", 1)
 		l.leave()
 		l.waitForNone(l.env, "loadbalancers -A -o name")
 	})
@@ -128,7 +128,7 @@ func newTunnelLabs(t *testing.T, tenantOptions cluster.Options, more ...string) 
 
 	defer hub.logStateIfFailed(time.Now())
 	hub.useControlPlaneNode()
-	hub.on(client, hub.variables+`helm install fairlead bin/charts/fairlead --wait --timeout=170s \
+	hub.on(client, hub.variables+`helm install fairlead bin/charts/fairlead -n fairlead --create-namespace --wait --timeout=170s \
 		--set image=$IMAGE,manager.replicas=1,agent.replicas=1 --set 'addresses={10.77.0.110-10.77.0.250}'`)
 	hub.run("Prepare the hub")
 

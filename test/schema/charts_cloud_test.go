@@ -15,9 +15,6 @@ import (
 func testCloudValues(t *testing.T, c *kubetest.Cluster) {
 	for _, cloud := range []string{"aws", "azure", "gcp", "hetzner", "metallb"} {
 		args := []string{"template", "../../charts/fairlead", chartValues, "--values=../../examples/cloud-hub/" + cloud + ".yaml"}
-		if cloud == "hetzner" {
-			args = append(args, "--set=envoy.enabled=true")
-		}
 		if !strings.Contains(helm(t, c, args...), "--default-controller=false") {
 			t.Errorf("%s: the hub's agent serves Services without a class", cloud)
 		}
@@ -38,7 +35,7 @@ func TestChartRefusesInvalidExternalLoadBalancer(t *testing.T) {
 		{"agent.defaultController=true", "unset agent.defaultController"},
 		{"externalLoadBalancer.loadBalancerClass=fairlead.dev/edge", "loadBalancerClass"},
 		{annotation, "trustedProxies"},
-		{annotation + ",externalLoadBalancer.proxyProtocol.trustedProxies={192.0.2.0/28}", "needs envoy.enabled"},
+		{annotation + ",externalLoadBalancer.proxyProtocol.trustedProxies={192.0.2.0/28},envoy.enabled=false", "needs envoy.enabled"},
 	} {
 		out, err := exec.CommandContext(t.Context(), "../../bin/helm", "template", "../../charts/fairlead",
 			chartValues, "--set=externalLoadBalancer.enabled=true,"+c.values).CombinedOutput()

@@ -25,7 +25,7 @@ func TestCharts(t *testing.T) {
 
 	t.Run("containers have only the listed privileges", func(t *testing.T) {
 		for chart, values := range map[string]string{
-			"fairlead":       chartValues + ",envoy.enabled=true",
+			"fairlead":       chartValues,
 			"fairlead-agent": chartValues + ",tunnel.enabled=true",
 			"fairlead-aws":   "--set=image=test.invalid/fairlead-aws",
 		} {
@@ -35,10 +35,12 @@ func TestCharts(t *testing.T) {
 
 	// Helm would refuse to adopt the objects of the later subtests.
 	t.Run("every workload takes the Pod values", func(t *testing.T) { testPodValues(t, c) })
+	t.Run("hooks have no access to Secrets or other CRDs", func(t *testing.T) { testHookPermissions(t, c) })
+	t.Run("the release needs its own namespace", func(t *testing.T) { testReleaseNamespace(t, c) })
 
 	// The later subtests grant the agent more permissions.
 	t.Run("Envoy gives the hub's agent no Secrets", func(t *testing.T) {
-		applyTemplate(t, c, "fairlead", "--set=envoy.enabled=true,ingress.enabled=false", "--namespace=fairlead-system")
+		applyTemplate(t, c, "fairlead", "--set=ingress.enabled=false", "--namespace=fairlead-system")
 		agent := dryRun{t, kubetest.Client(t, c.ConfigFor(t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount))}
 		agent.create(leaseOf(v1alpha1.ManagerLease), "its own Lease") // Its roles and policies are now in effect.
 
@@ -52,7 +54,7 @@ func TestCharts(t *testing.T) {
 	})
 
 	t.Run("template output installs without hooks", func(t *testing.T) {
-		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--set=envoy.enabled=true", "--namespace=fairlead-system")
+		applyTemplate(t, c, "fairlead", "--set=addresses={192.0.2.0/28}", "--namespace=fairlead-system")
 		applyTemplate(t, c, "fairlead-agent", "--set=tunnel.enabled=true")
 	})
 

@@ -39,9 +39,9 @@ func testPodValues(t *testing.T, c *kubetest.Cluster) {
 		"fairlead-aws":   {"provider"},
 	} {
 		// The charts have hooks only if they can read the cluster.
-		args := []string{"template", chart, "../../charts/" + chart, "--dry-run=server", "--set=image=test.invalid/fairlead"}
+		args := []string{"template", chart, "../../charts/" + chart, "--dry-run=server", "--namespace=fairlead", "--set=image=test.invalid/fairlead"}
 		if chart == "fairlead" {
-			args = append(args, "--set=envoy.enabled=true", "--values=../../examples/openshift/values.yaml")
+			args = append(args, "--values=../../examples/openshift/values.yaml")
 		}
 		if chart == "fairlead-agent" {
 			args = append(args, "--set=tunnel.enabled=true")

@@ -1,1 +1,2 @@
 {{- include "fairlead.checkVersions" (dict "root" . "role" "tenant") -}}
+{{- include "fairlead.checkNamespace" . -}}

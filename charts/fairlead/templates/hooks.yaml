@@ -1,45 +1,73 @@
-{{- if include "fairlead.isRelease" . -}}
-{{- /* The hooks' permissions exist only while the hooks run. */ -}}
-{{- $events := "pre-upgrade,pre-rollback,pre-delete" -}}
-{{- $annotations := include "fairlead.hookAnnotations" $events -}}
-{{- $args := ternary (list "--with-agent") list .Values.agent.enabled -}}
-apiVersion: v1
-kind: ServiceAccount
-metadata: {name: fairlead-hook, namespace: fairlead-system, annotations: {{ $annotations }}}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: fairlead-hook, annotations: {{ $annotations }}}
-rules:
-{{ include "fairlead.agentRemovalRules" . }}
+{{- define "fairlead.checkHubRules" -}}
+- apiGroups: [fairlead.dev]
+  resources: [addresspools, dnszones, loadbalancerclasses, multiclusterservices, proxypools, tenants]
+  verbs: [list]
+{{- if .Values.agent.enabled }}
 {{ include "fairlead.agentCheckRules" . }}
-- {apiGroups: [fairlead.dev], resources: [tenants], verbs: [patch]}
-- {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, create, patch]}
-- {apiGroups: [fairlead.dev], resources: ["*"], verbs: [get, list, delete]}
-- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers, clusterendpoints], verbs: [list]}
-- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], resourceNames: [ingress], verbs: [get, delete]}
-- {apiGroups: [controlplane.cluster.x-k8s.io], resources: [externalcontrolplanes], verbs: [list]}
-- {apiGroups: [infrastructure.cluster.x-k8s.io], resources: [unmanagedclusters, unmanagedclustertemplates], verbs: [list]}
+{{- end }}
+{{- end -}}
+
+{{- define "fairlead.updateCRDsRules" -}}
+{{ include "fairlead.checkHubRules" . }}
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  verbs: [get, create, patch]
+  resourceNames:
+{{- range $path, $_ := .Files.Glob "config/crd/*_*.yaml" }}
+{{- /* The files are named GROUP_PLURAL.yaml. */}}
+{{- $parts := base $path | trimSuffix ".yaml" | splitList "_" }}
+  - {{ last $parts }}.{{ first $parts }}
+{{- end }}
+# The hook looks for fields that the CRDs would remove from these.
+- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], verbs: [list]}
+- {apiGroups: [fairlead.dev], resources: [routes], verbs: [list]}
+{{- end -}}
+
+{{- define "fairlead.removeProxiesRules" -}}
 - {apiGroups: [apps], resources: [daemonsets], resourceNames: [fairlead-proxy], verbs: [get, delete]}
+- {apiGroups: [fairlead.dev], resources: [proxies], verbs: [list]}
+{{- end -}}
+
+{{- define "fairlead.uninstallHubRules" -}}
+{{ include "fairlead.removeProxiesRules" . }}
+{{- if .Values.agent.enabled }}
+{{ include "fairlead.agentRemovalRules" . }}
+{{- end }}
+# The Services of external load balancers can remain from an earlier revision.
+- {apiGroups: [""], resources: [services], verbs: [list, delete]}
+- {apiGroups: [fairlead.dev], resources: [addresspools, loadbalancerclasses, proxies, tenants], verbs: [get, list, delete]}
+- {apiGroups: [fairlead.dev], resources: [routecertificates, routes, targetgroups], verbs: [list, delete]}
+- {apiGroups: [fairlead.dev], resources: [tenants], verbs: [patch]}
+- {apiGroups: [fairlead.dev], resources: [dnsrecords], verbs: [list]}
+- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], verbs: [list]}
+- {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], resourceNames: [ingress], verbs: [get, delete]}
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
   resourceNames: [fairlead-deletion]
   verbs: [patch]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: fairlead-hook, annotations: {{ $annotations }}}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-hook}
-subjects: [{kind: ServiceAccount, name: fairlead-hook, namespace: fairlead-system}]
+{{- end -}}
+
+{{- if include "fairlead.isRelease" . -}}
+{{- $args := ternary (list "--with-agent") list .Values.agent.enabled -}}
+
 {{- /* A rollback runs the hooks of the revision that it restores, and so the old version. */}}
-{{ include "fairlead.hook" (dict "root" . "name" "check-hub" "args" $args "event" "pre-rollback" "account" "fairlead-hook" "values" .Values.manager) }}
+{{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
+  "name" "check-hub" "event" "pre-rollback" "rules" (include "fairlead.checkHubRules" .)) }}
+
 {{- /* Helm installs the files in crds/, but does not upgrade them. */}}
-{{ include "fairlead.hook" (dict "root" . "name" "update-crds" "args" $args "event" "pre-upgrade" "account" "fairlead-hook" "values" .Values.manager) }}
-{{- /* Helm would delete the proxies' permissions before they have cleaned up their nodes. */}}
+{{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
+  "name" "update-crds" "event" "pre-upgrade" "rules" (include "fairlead.updateCRDsRules" .)) }}
+
+{{- /*
+Helm would delete the proxies' permissions before they have cleaned up their nodes. This step stops the traffic,
+so it comes after update-crds, which can refuse the upgrade.
+*/}}
 {{- $proxies := lookup "apps/v1" "DaemonSet" "fairlead-hosts" "fairlead-proxy" }}
 {{- if and (not .Values.proxy.enabled) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $proxies) .Release.Name) }}
-{{ include "fairlead.hook" (dict "root" . "name" "remove-proxies" "event" "pre-upgrade" "account" "fairlead-hook" "values" .Values.manager) }}
+{{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
+  "name" "remove-proxies" "event" "pre-upgrade" "step" 1 "rules" (include "fairlead.removeProxiesRules" .)) }}
 {{- end }}
-{{ include "fairlead.releaseAccess" (dict "root" . "account" "fairlead-hook" "events" $events) }}
-{{ include "fairlead.hook" (dict "root" . "name" "uninstall-hub" "args" $args "event" "pre-delete" "account" "fairlead-hook" "values" .Values.manager) }}
+
+{{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
+  "name" "uninstall-hub" "event" "pre-delete" "rules" (include "fairlead.uninstallHubRules" .)) }}
 {{- end }}

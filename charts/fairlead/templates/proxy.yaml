@@ -24,9 +24,6 @@ rules:
 {{- if or $otlp.tls $otlp.caBundle }}{{ $args = append $args "--otlp-tls" }}{{ end }}
 {{- if $otlp.caBundle }}{{ $args = append $args "--otlp-ca-file=/etc/envoy/otlp-ca.crt" }}{{ end }}
 {{- end }}
-{{- /* The last --dataplane overrides the one in the manifest. */}}
-{{- $dataplane := .Values.proxy.dataplane | default "nftables" }}
-{{- if ne $dataplane "nftables" }}{{ $args = append $args (printf "--dataplane=%s" $dataplane) }}{{ end }}
 {{- $userspace := eq (.Values.proxy.wireguard | default "kernel") "userspace" }}
 {{- if $userspace }}{{ $args = append $args "--wireguard=userspace" }}{{ end }}
 {{- $proxy := include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args "affinity" $affinity) | fromYaml }}

@@ -116,7 +116,7 @@ func (r *Report) checkServer(area, object string, role minversion.Role, s Server
 // because most users have no checkout.
 func installCommand(area string) string {
 	const (
-		helmFlags    = " --reset-then-reuse-values"
+		helmFlags    = " -n fairlead --reset-then-reuse-values"
 		upgradeHub   = "helm upgrade fairlead CHART" + helmFlags
 		upgradeAgent = "helm upgrade fairlead-agent CHART" + helmFlags
 	)

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	appsv1 "k8s.io/api/apps/v1"
@@ -65,6 +66,10 @@ func collectOptIns(ctx context.Context, hub client.Reader) (all []OptIn, err err
 	manager, proxies := &appsv1.Deployment{}, &appsv1.DaemonSet{}
 	if read(v1alpha1.SystemNamespace, "fairlead-manager", manager) {
 		all = append(all, flagOptIns("Deployment "+manager.Name, &manager.Spec.Template.Spec)...)
+
+		shared, listErr := sharedReleaseNamespace(ctx, hub, manager.Annotations[install.AnnotationHelmNamespace])
+		all = append(all, shared...)
+		err = cmp.Or(err, listErr)
 	}
 	if read("fairlead-hosts", "fairlead-proxy", proxies) {
 		all = append(all, flagOptIns("DaemonSet "+proxies.Name, &proxies.Spec.Template.Spec)...)
@@ -80,6 +85,31 @@ func collectOptIns(ctx context.Context, hub client.Reader) (all []OptIn, err err
 		}
 	}
 	return all, err
+}
+
+// sharedReleaseNamespace reports the RoleBindings that give others access to the namespace of the Helm release.
+// namespace is empty if Helm has not installed Fairlead. It ignores the bindings of Fairlead and of the platform.
+func sharedReleaseNamespace(ctx context.Context, hub client.Reader, namespace string) ([]OptIn, error) {
+	if namespace == "" {
+		return nil, nil
+	}
+	bindings := &rbacv1.RoleBindingList{}
+	if err := hub.List(ctx, bindings, client.InNamespace(namespace)); err != nil && !apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("listing the RoleBindings of namespace %s: %w", namespace, err)
+	}
+
+	var all []OptIn
+	for _, binding := range bindings.Items {
+		if strings.HasPrefix(binding.Name, "fairlead-") || strings.HasPrefix(binding.Name, "system:") {
+			continue
+		}
+		all = append(all, OptIn{
+			Object:  fmt.Sprintf("RoleBinding %s/%s", namespace, binding.Name),
+			Message: "its namespace holds the Helm release, and whoever can write Secrets there chooses the image of the next upgrade",
+			Fix:     "Unless only the hub's administrators have this role, delete the binding.",
+		})
+	}
+	return all, nil
 }
 
 func flagOptIns(object string, pod *corev1.PodSpec) (all []OptIn) {

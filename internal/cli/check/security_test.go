@@ -8,6 +8,9 @@ import (
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/yaml"
 )
 
@@ -49,6 +52,23 @@ func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestCheckFindsUsersOfTheReleaseNamespace(t *testing.T) {
+	binding := func(namespace, name string) *rbacv1.RoleBinding {
+		return &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
+	}
+	hub := fake.NewClientBuilder().WithObjects(
+		binding("platform", "developers"),
+		binding("fairlead", "system:image-pullers"),
+		binding("fairlead-system", "fairlead-manager"),
+	).Build()
+
+	for namespace, want := range map[string]int{"platform": 1, "fairlead": 0, "fairlead-system": 0, "": 0} {
+		if got, err := sharedReleaseNamespace(t.Context(), hub, namespace); err != nil || len(got) != want {
+			t.Errorf("release in namespace %q: got %v and error %v, want %d warnings", namespace, got, err, want)
+		}
 	}
 }
 

@@ -1,8 +1,8 @@
-# Switches the installation to Envoy and one shared Ingress address, as docs/guides/ingress.md does.
+# Switches the installation to one shared Ingress address, as docs/guides/ingress.md does.
 set -euo pipefail
 hub() { kubectl --context hub "$@"; }
 
-bash test/cluster/testdata/envoy.sh
+bash test/cluster/testdata/enable-ingress.sh
 hub apply -f examples/shared-ingress.yaml
 for c in hub tenant; do
   hub patch tenant ${c/hub/local} --type merge -p '{"spec":{"hostnames":["'$c'.example.com","acme.'$c'.example.com"]}}'

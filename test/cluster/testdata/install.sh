@@ -1,7 +1,8 @@
 # Installs the charts and the Deployment "web" in the contexts "hub" and "tenant".
 set -euo pipefail
 kubectl --context hub label node --all fairlead.dev/proxy-pool=edge
-helm --kube-context hub install fairlead charts/fairlead --set image=fairlead:latest --set "addresses={$RANGE}" \
+helm --kube-context hub install fairlead charts/fairlead -n fairlead --create-namespace \
+  --set image=fairlead:latest --set "addresses={$RANGE}" --set envoy.resources.requests.cpu=500m \
   --set agent.targetType=NodePort --set 'proxy.nodeSelector.fairlead\.dev/proxy-pool=edge'
 for c in hub tenant; do
   kubectl --context $c taint node -l node-role.kubernetes.io/control-plane node-role.kubernetes.io/control-plane-
@@ -28,11 +29,11 @@ spec:
 END
 done
 token=$(fairlead token create tenant tenant --context hub --target-cidr "$TARGET_CIDRS")
-helm --kube-context tenant install fairlead-agent charts/fairlead-agent --namespace fairlead-system --create-namespace \
+helm --kube-context tenant install fairlead-agent charts/fairlead-agent -n fairlead --create-namespace \
   --set image=fairlead:latest --set "joinToken=$token" \
   --set agent.podSecurityContext.runAsUser=1000680000,agent.podSecurityContext.runAsGroup=0
 
-kubectl --context hub -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=3m
+kubectl --context hub -n fairlead-hosts rollout status daemonset/fairlead-{proxy,envoy} --timeout=3m
 for c in hub tenant; do
   kubectl --context $c -n fairlead-system rollout status deployment/fairlead-agent --timeout=3m
   kubectl --context $c rollout status deployment/web --timeout=3m
