@@ -28,6 +28,168 @@ linters:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
     depguard:
       rules:
+        # The layers of internal/, from the bottom up. A folder imports only the folders that it lists, so imports run
+        # one way. Package app, at the top, has no rule. docs/architecture.md draws the layers.
+        util:
+          files:
+            - "${base-path}/internal/util/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: k8s.io/client-go
+            - pkg: sigs.k8s.io/controller-runtime
+        # The model is pure: it has API types, but no clients.
+        model:
+          files:
+            - "${base-path}/internal/model/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: k8s.io/client-go
+            - pkg: sigs.k8s.io/controller-runtime
+        # Helpers for Kubernetes know names and versions, but do not translate or allocate.
+        kube:
+          files:
+            - "${base-path}/internal/kube/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/model/capi/endpoint
+            - fairlead.dev/fairlead/internal/model/diagnostic
+            - fairlead.dev/fairlead/internal/model/proxystate
+            - fairlead.dev/fairlead/internal/model/tenancy
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        telemetry:
+          files:
+            - "${base-path}/internal/telemetry/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        dns:
+          files:
+            - "${base-path}/internal/dns/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/dns
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        dataplane:
+          files:
+            - "${base-path}/internal/dataplane/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model/budget
+            - fairlead.dev/fairlead/internal/model/lb
+            - fairlead.dev/fairlead/internal/model/regex
+            - fairlead.dev/fairlead/internal/telemetry$
+            - fairlead.dev/fairlead/internal/dataplane
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        tunnel:
+          files:
+            - "${base-path}/internal/tunnel/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model/lb
+            - fairlead.dev/fairlead/internal/model/tunneladdr
+            - fairlead.dev/fairlead/internal/dataplane/netfilter
+            - fairlead.dev/fairlead/internal/tunnel
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        # The processes communicate only through API objects and telemetry streams.
+        proxy:
+          files:
+            - "${base-path}/internal/proxy/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+            - fairlead.dev/fairlead/internal/dataplane
+            - fairlead.dev/fairlead/internal/tunnel
+            - fairlead.dev/fairlead/internal/proxy
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: sigs.k8s.io/controller-runtime
+        agent:
+          files:
+            - "${base-path}/internal/agent/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+            - fairlead.dev/fairlead/internal/tunnel$
+            - fairlead.dev/fairlead/internal/tunnel/aliastable
+            - fairlead.dev/fairlead/internal/tunnel/connectorstate
+            - fairlead.dev/fairlead/internal/agent
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        install:
+          files:
+            - "${base-path}/internal/install/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+            - fairlead.dev/fairlead/internal/tunnel$
+            - fairlead.dev/fairlead/internal/tunnel/aliastable
+            - fairlead.dev/fairlead/internal/tunnel/connectorstate
+            - fairlead.dev/fairlead/internal/agent
+            - fairlead.dev/fairlead/internal/install
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        manager:
+          files:
+            - "${base-path}/internal/manager/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+            - fairlead.dev/fairlead/internal/dns
+            - fairlead.dev/fairlead/internal/tunnel$
+            - fairlead.dev/fairlead/internal/install
+            - fairlead.dev/fairlead/internal/manager
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+        cli:
+          files:
+            - "${base-path}/internal/cli/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/telemetry
+            - fairlead.dev/fairlead/internal/agent
+            - fairlead.dev/fairlead/internal/install
+            - fairlead.dev/fairlead/internal/cli
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+
         # The server and the plugin link no demo or test code.
         production:
           files:
@@ -51,16 +213,15 @@ linters:
             - "${base-path}/api/infrastructure/**"
             - "${base-path}/provider/contract/**"
           allow: [$gostd, k8s.io/apimachinery, fairlead.dev/fairlead/api]
-        # The model depends on the standard library only.
-        model:
+        # The data planes' model depends on the standard library only.
+        lb:
           files:
             - "${base-path}/internal/model/lb/**"
             - "${base-path}/internal/model/regex/**"
           allow: [$gostd, fairlead.dev/fairlead/internal/model/regex]
-        # Decisions are pure functions of API objects.
+        # The agent's decisions are pure functions of API objects too.
         pure:
           files:
-            - "${base-path}/internal/model/proxystate/**"
             - "${base-path}/internal/agent/commalist/**"
             - "${base-path}/internal/agent/feedback/**"
             - "${base-path}/internal/agent/hubname/**"
@@ -68,22 +229,14 @@ linters:
             - "${base-path}/internal/agent/jsonsize/**"
             - "${base-path}/internal/agent/nodetargets/**"
             - "${base-path}/internal/agent/routespec/**"
-            - "${base-path}/internal/model/budget/**"
-            - "${base-path}/internal/model/ipam/**"
-            - "${base-path}/internal/model/placement/**"
-            - "${base-path}/internal/model/tenancy/**"
-            - "${base-path}/internal/model/translate/**"
-            - "${base-path}/internal/model/capi/endpoint/**"
-            - "${base-path}/internal/model/targetstate/**"
           deny:
             - pkg: k8s.io/client-go
             - pkg: sigs.k8s.io/controller-runtime
             - pkg: fairlead.dev/fairlead/internal/agent/podtargets
             - pkg: fairlead.dev/fairlead/internal/agent/routing
             - pkg: fairlead.dev/fairlead/internal/agent/syncer
-            - pkg: fairlead.dev/fairlead/internal/dataplane
         # Data planes, tunnels, health checks, DNS and test clients do not know Kubernetes.
-        dataplane:
+        without-kubernetes:
           files:
             - "${base-path}/internal/dataplane/**"
             - "${base-path}/internal/tunnel/*.go"
@@ -131,30 +284,6 @@ linters:
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/builtin
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/envoy
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/nginx
-        # Components communicate only through API objects and telemetry streams.
-        proxy:
-          files:
-            - "${base-path}/internal/proxy/**"
-          deny:
-            - pkg: fairlead.dev/fairlead/internal/manager
-            - pkg: fairlead.dev/fairlead/internal/agent
-            - pkg: sigs.k8s.io/controller-runtime
-        manager:
-          files:
-            - "${base-path}/internal/manager/**"
-          deny:
-            - pkg: fairlead.dev/fairlead/internal/dataplane
-            - pkg: fairlead.dev/fairlead/internal/proxy
-            - pkg: fairlead.dev/fairlead/internal/agent
-        agent:
-          files:
-            - "${base-path}/internal/agent/**"
-            - "${base-path}/internal/cli/**"
-          deny:
-            - pkg: fairlead.dev/fairlead/internal/app
-            - pkg: fairlead.dev/fairlead/internal/dataplane
-            - pkg: fairlead.dev/fairlead/internal/proxy
-            - pkg: fairlead.dev/fairlead/internal/manager
         # Only code that runs, previews or cleans up after a source imports it. No source imports another.
         sources:
           files:

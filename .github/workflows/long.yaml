@@ -14,8 +14,10 @@ jobs:
     steps:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
+    - uses: actions/setup-go@v6
+      with: {go-version: 1.26.x, cache: false}
     - id: list
-      run: echo "parts=$(make long-parts)" >>"$GITHUB_OUTPUT"
+      run: echo "parts=$(make long-parts FORMAT=json)" >>"$GITHUB_OUTPUT"
   test:
     needs: list
     runs-on: ubuntu-24.04

@@ -1,0 +1,313 @@
+# The parts of "make test-e2e" and "make test-long". Parts run one after the other, each in its own process.
+#
+#   needs     make targets, or commands that hack/deps.sh installs
+#   packages  the folders whose tests have the tier's build tag
+#   tests     a regular expression for test names; without it, a part gets the tests that no other part selects
+#   function  a function of hack/test.sh that runs instead of the packages
+#   covers    the files and folders whose changes "make test-long SINCE=<commit>" tests with this part
+#
+# A part also covers its own tests. "go test ./hack/parts" checks that every tagged test is in a part,
+# and that a long part covers every package of the product.
+
+e2e:
+- name: cluster
+  about: The README's installation, Services, Ingresses and Gateways on kubeadm clusters
+  needs: [cluster-images, conformance-suite, pebble, dehydrated, curl, jq]
+  packages: [test/cluster]
+- name: dataplane
+  about: The layer 4 data planes, and the other nftables tables
+  needs: [nft, conntrack, ethtool, ip]
+  packages:
+  - internal/app
+  - internal/dataplane/builtin
+  - internal/dataplane/dataplanetest
+  - internal/dataplane/direct
+  - internal/dataplane/host/ebpf
+  - internal/dataplane/host/feature
+  - internal/dataplane/host/hostaddr
+  - internal/dataplane/host/hostports
+  - internal/dataplane/host/returnpath
+  - internal/dataplane/netfilter/nl
+  - internal/dataplane/nftables
+  - internal/proxy/announce/relay
+  - internal/tunnel/server
+  - test/framework/netns
+  - test/framework/traffic
+- name: http
+  about: The HTTP data planes
+  needs: [envoy, nginx, nft, ip, openssl]
+  packages: [internal/dataplane/layer7/layer7test]
+- name: announce
+  about: ARP, NDP, BGP and failover
+  needs: [build, kube, nft, ip, bird, envoy]
+  packages: [test/announce]
+- name: tunnel
+  about: Tenants behind NAT
+  needs: [build, kube, nft, ip, conntrack, envoy]
+  packages: [test/tunnel]
+- name: demo
+  about: Features on the demo's clusters
+  needs: [build, kube, nft, envoy]
+  packages: [test/demo]
+- name: schema
+  about: The Helm charts
+  needs: [kube, helm]
+  packages: [test/schema]
+- name: dashboard
+  about: The dashboard in a browser
+  needs: [build, kube, chromium]
+  packages: [test/dashboard]
+- name: capi
+  about: A rollout with Cluster API's controllers
+  needs: [build, kube, capi, nft]
+  packages: [test/capi]
+- name: haproxy
+  about: The HAProxy provider
+  needs: [build, kube, haproxy]
+  packages: [providers/haproxy/test]
+- name: race
+  about: The packages with the most concurrency under the race detector
+  function: race_sample
+
+long:
+# Proxies and data planes
+- name: faults
+  about: Outages, crashes and restores
+  needs: [build, kube, nft, envoy]
+  packages: [test/faults]
+  covers: [internal/app, internal/proxy, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
+    internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
+- name: announce
+  about: Failover with BGP, BFD, several NICs and path tests
+  needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
+  packages: [test/announce]
+  covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
+    internal/dataplane/netfilter/handshake, internal/dataplane/segment]
+- name: http
+  about: HTTP timeouts
+  needs: [envoy]
+  packages: [internal/dataplane/layer7/layer7test]
+  covers: [internal/dataplane/layer7, internal/model/lb, internal/model/budget, internal/model/regex]
+- name: tunnel
+  about: Attacks on the tunnel, and its maintenance
+  needs: [build, kube, nft, ip, conntrack, envoy]
+  packages: [test/tunnel]
+  covers: &tunnel [internal/tunnel, internal/model/tunneladdr, internal/proxy/tunnels, internal/agent/aliases,
+    internal/agent/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
+- name: kernel
+  about: Linux 6.1 under QEMU, also without optional modules
+  needs: [build, kube, kernel]
+  packages: [test/kernel]
+  covers: [internal/dataplane/nftables, internal/dataplane/direct, internal/dataplane/netfilter, internal/dataplane/host]
+- name: simulation
+  about: Random faults on a fake clock
+  packages: [test/simulation]
+  covers: [internal/proxy, internal/model/proxystate, internal/model/targetstate, internal/model/ipam, internal/model/translate,
+    internal/manager/allocator, internal/manager/backend/proxy, internal/manager/proxytracker, internal/manager/recovery]
+
+# The hub and agents
+- name: limits
+  about: Quotas, sizes and hostile tenants
+  needs: [build, kube]
+  packages: [test/limits]
+  covers: [api, config/rbac, internal/manager, internal/kube, internal/model/tenancy, internal/proxy/checkpoint]
+- name: schema
+  about: Decoding of accepted values, and the Cluster API recipes
+  needs: [kube, kubectl]
+  packages: [test/schema]
+  covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
+- name: gateway-versions
+  about: The agent with older Gateway API CRDs
+  needs: [kube]
+  packages: [internal/agent]
+  covers: [internal/agent/source/gateway, internal/kube/gatewayapi]
+- name: demo
+  about: Large Services, noisy tenants and hosted control planes on the demo's clusters
+  needs: [build, kube, nft, envoy]
+  packages: [test/demo]
+  covers: [cmd/fairlead-demo, internal/agent, internal/proxy/certificates, docs/guides/hosted-control-planes.md]
+- name: kine
+  about: The demo's tour on the datastore of k3s
+  needs: [build, kine]
+  packages: [test/demo]
+  tests: Kine
+  covers: [internal/proxy/watch, internal/model/proxystate, hack/thirdparty/kine]
+- name: dashboard
+  about: The dashboard of a healthy fleet, and the README's screenshot
+  needs: [build, kube, chromium]
+  packages: [test/dashboard]
+  covers: [internal/cli/dashboard]
+- name: differential
+  about: Comparisons with real kube-proxy, MetalLB and Contour
+  needs: [build, kube, metallb, contour, envoy, nft, conntrack]
+  packages: [test/differential]
+  covers: [internal/manager/backend/contour, internal/manager/backend/service, hack/thirdparty/kube, docs/guides/migrate.md]
+- name: dns
+  about: Real DNS and DHCP servers
+  needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq, pebble, lego, openssl]
+  packages: [test/dns]
+  covers: [internal/dns, internal/manager/controller/dns, internal/proxy/announce/dhcp]
+
+# Installation and upgrades
+- name: guides
+  about: The getting-started guide, and the trial beside MetalLB
+  needs: [cluster-images, metallb, curl]
+  packages: [test/cluster]
+  tests: QuickStart|BesideMetalLB
+  covers: [charts, internal/install, internal/cli/check, internal/cli/command, internal/agent/serviceclaim,
+    docs/getting-started.md, docs/guides/trial.md]
+- name: install
+  about: Manifests, systemd units and credentials
+  needs: [build, kube, nft]
+  packages: [test/install]
+  covers: [cmd/fairlead, config, internal/kube/credential]
+- name: upgrade
+  about: Upgrades from an earlier commit, and version skew
+  needs: [build, kube, nft, envoy]
+  packages: [test/upgrade]
+  covers: [api, cmd/fairlead, config/crd, internal/proxy/checkpoint, internal/dataplane/nftables, internal/util/version]
+- name: rollback
+  about: Refused rollbacks and removals, with Helm 3.14 and 4
+  needs: [cluster-images, oldest-helm]
+  packages: [test/cluster]
+  tests: Rollback
+  covers: [charts, cmd/fairlead/hook.go, internal/install]
+- name: envoy-upgrade
+  about: Replacing Envoy under traffic
+  needs: [cluster-images, openssl, pgrep]
+  packages: [test/cluster]
+  tests: EnvoyUpgrade
+  covers: [internal/dataplane/layer7/envoy, config/proxy-envoy, cmd/fairlead/envoy.go]
+- name: node-lifecycle
+  about: Drains, reboots and the placement of proxies on the hub's nodes
+  needs: [cluster-images]
+  packages: [test/cluster]
+  tests: NodeLifecycle
+  covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
+- name: oldest
+  about: The oldest supported Kubernetes, Helm and Gateway API
+  needs: [kube, oldest, curl, openssl]
+  packages: [test/schema, test/cluster]
+  tests: OldestVersions
+  covers: [charts, config/crd, config/rbac, internal/kube/minversion, hack/thirdparty/oldest.sh]
+- name: release
+  about: Publishing a release to a local registry, and installing it
+  # The test's network has no module proxy, so the prerequisites build each module once.
+  needs: [cluster-images, release-tools, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
+  packages: [test/cluster]
+  tests: ^TestRelease$
+  covers: [.goreleaser.yaml, hack/release.sh, hack/components, hack/image, cmd/kubectl-fairlead, docs/guides/verify-a-release.md]
+
+# Real clusters
+- name: cluster
+  about: Services with real kubelets and kube-proxy, and the diagnostics
+  needs: [cluster-images, conntrack, curl]
+  packages: [test/cluster]
+  covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
+    internal/dataplane/resolve, internal/dataplane/dataplane.go, internal/cli, internal/model/diagnostic]
+- name: ingress
+  about: Popular Ingresses, oauth2-proxy, migration from ingress-nginx and tenants' traffic metrics
+  needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
+  packages: [test/cluster]
+  tests: OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
+  covers: [internal/agent/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,
+    internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
+- name: conformance
+  about: Gateway API's conformance suite, on the standard channel
+  needs: [cluster-images, conformance-suite]
+  packages: [test/cluster]
+  tests: ^TestConformance$
+  covers: &gateway [internal/agent/source/gateway, internal/agent/routing, hack/thirdparty/conformance]
+- name: conformance-experimental
+  about: The same suite on the experimental channel
+  needs: [cluster-images, conformance-suite]
+  packages: [test/cluster]
+  tests: ExperimentalConformance
+  covers: *gateway
+- name: services
+  about: Kubernetes' own LoadBalancer tests
+  needs: [cluster-images, services-suite, dnsmasq]
+  packages: [test/cluster]
+  tests: UpstreamLoadBalancers
+  covers: [internal/agent/source/service, internal/dataplane/health, hack/thirdparty/services]
+- name: cilium
+  about: Cilium, with and without kube-proxy
+  needs: [cluster-images, cilium, curl]
+  packages: [test/cluster]
+  tests: TestCilium
+  covers: [internal/dataplane/host/ebpf, internal/dataplane/host/hostports, hack/thirdparty/cilium]
+- name: ipv6
+  about: A node without an IPv4 address
+  needs: [cluster-images, curl]
+  packages: [test/cluster]
+  tests: IPv6Only
+  covers: [internal/proxy/announce/layer2, internal/dataplane/host/hostaddr]
+- name: cloud-hub
+  about: A hub behind another load balancer
+  needs: [cluster-images, metallb, haproxy, curl, openssl, pgrep]
+  packages: [test/cluster]
+  tests: HubBehind
+  covers: [internal/manager/controller/externallb, examples/cloud-hub, docs/guides/cloud-hub.md]
+- name: tunnel-clusters
+  about: The tunnel guide on clusters behind NAT
+  needs: [cluster-images, curl]
+  packages: [test/cluster]
+  tests: TunnelClusters
+  covers: *tunnel
+- name: tunnel-conformance
+  about: Gateway API's conformance suite through a tunnel
+  needs: [cluster-images, conformance-suite, curl]
+  packages: [test/cluster]
+  tests: TunnelConformance
+  covers: [internal/tunnel/connector, internal/agent/aliases]
+- name: slow-api
+  about: The guides with slow and failing API servers; API_FAULT_SEED selects other faults, and 0 none
+  needs: [cluster-images, curl]
+  packages: [test/cluster]
+  tests: SlowAPIServers
+  covers: [internal/kube/apiretry, internal/install]
+- name: neighbors
+  about: cert-manager and external-dns
+  needs: [cluster-images, neighbors, pebble, named, openssl, curl]
+  packages: [test/cluster]
+  tests: CertManager|ExternalDNS
+  covers: [internal/agent/source/ingress, hack/thirdparty/neighbors]
+
+# Cluster API, providers and bootstrap
+- name: capi
+  about: Cluster API's controllers, clusterctl, and a kubeadm cluster from start to end
+  needs: [cluster-images, kube, capi, clusterctl, conntrack, haproxy, openssl]
+  packages: [test/capi]
+  covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
+    internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
+    docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
+- name: providers
+  about: The provider SDK and the example providers
+  needs: [build, kube]
+  packages: [test/providers]
+  covers: [provider, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
+- name: haproxy
+  about: The HAProxy provider on two hosts
+  needs: [build, kube, haproxy]
+  packages: [providers/haproxy/test]
+  covers: [provider, providers/haproxy]
+- name: aws
+  about: The AWS provider against an emulator
+  needs: [build, kube, moto, helm]
+  packages: [providers/aws/test]
+  covers: [provider, providers/aws, charts/fairlead-aws]
+- name: bootstrap
+  about: fairlead-bootstrap on real nodes
+  needs: [cluster-images, bootstrap, named, conntrack]
+  packages: [test/bootstrap]
+  covers: [bootstrap, internal/proxy/apiproxy, examples/bootstrap]
+- name: bootstrap-clouds
+  about: fairlead-bootstrap against cloud emulators
+  needs: [kube, moto]
+  packages: [bootstrap/test]
+  covers: [bootstrap]
+
+- name: race
+  about: The unit and integration tests, nftables and the demo's tour under the race detector; takes an hour
+  function: race_all
+  covers: [internal/dataplane/nftables, internal/dataplane/dataplane.go, internal/proxy, internal/tunnel, internal/telemetry]
