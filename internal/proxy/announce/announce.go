@@ -10,6 +10,21 @@
 // part in a failover. Membership, relay and ARP or NDP are separate for each subnet.
 // With direct forwarding, a flowsync.Exchange also shares displaced flows with the whole pool.
 //
+// The Coordinator makes the decisions, and has the only lock. Each of its parts owns one kind of state,
+// and none refers back to the Coordinator:
+//
+//	routeTable         the routes, their frontends, and the protocol that announces each
+//	duplicateDetector  the probes for other hosts that answer for a layer 2 address
+//	faultTracker       the monitor's findings, and the addresses that are yielded because of them
+//	hostLinks          the host's links, and the choice of a link for each route
+//	subnetSet          the subnets in use, each with its group, responder and relay ring
+//	heartbeatSocket    the UDP socket that all groups share
+//	bgpSessions        the BGP speaker and its sessions
+//	flowTracker        the exchange of displaced flows, and the peers that it has lost
+//	pathTests          the path tests that are under way
+//	arrivals           the connections that still reach a drained proxy
+//	statusPublisher    the latest Status and its metrics
+//
 // This package neither reads the hub nor knows the proxy's main loop. Its subpackage controller does.
 package announce
 

@@ -14,7 +14,7 @@ const (
 )
 
 // arrivals tracks the new connections that reach a drained proxy. A neighbor that ignores gratuitous ARP
-// keeps sending them.
+// keeps sending them. Coordinator.mu guards it.
 type arrivals struct {
 	// drained is when the proxy gave up its last address, or zero if it is not drained.
 	drained time.Time
@@ -23,27 +23,22 @@ type arrivals struct {
 	changed time.Time
 }
 
-func (c *Coordinator) countArrivals() {
-	if status := c.status.Load(); status == nil || !status.Drained {
-		c.arrivals = arrivals{}
-		return
-	}
-	if c.arrivals.drained.IsZero() {
-		c.arrivals = arrivals{drained: time.Now(), changed: time.Now()}
-	}
+// reset records that the proxy is not drained.
+func (a *arrivals) reset() { *a = arrivals{} }
 
-	var packets uint64
-	for _, s := range c.subnets {
-		packets += s.ring.Arrivals()
+// record takes the sum of the rings' counters while the proxy is drained.
+func (a *arrivals) record(packets uint64) {
+	if a.drained.IsZero() {
+		*a = arrivals{drained: time.Now(), changed: time.Now()}
 	}
-	if packets != c.arrivals.packets {
-		c.arrivals.packets = packets
-		c.arrivals.changed = time.Now()
+	if packets != a.packets {
+		a.packets = packets
+		a.changed = time.Now()
 	}
 }
 
 // traffic returns the value of status.announcement.incomingTraffic.
-func (a arrivals) traffic() v1alpha1.IncomingTraffic {
+func (a *arrivals) traffic() v1alpha1.IncomingTraffic {
 	switch {
 	case a.drained.IsZero():
 		return ""

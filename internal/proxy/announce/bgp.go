@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -18,6 +17,8 @@ const (
 	defaultHoldTime    = 9 * time.Second
 	defaultRestartTime = 30 * time.Second
 	defaultBFDInterval = 300 * time.Millisecond
+	// sessionGrace is how long a BGP session may take to come up before that is reported.
+	sessionGrace = 10 * time.Second
 )
 
 // bgpPlan is the BGP configuration of one host. It is zero if the pool has no routers for the proxy.
@@ -31,65 +32,74 @@ type bgpPlan struct {
 	communities []uint32
 }
 
-// bgpState is the part of a Coordinator that concerns BGP.
-type bgpState struct {
-	bgpPlan
+// bgpSessions owns the BGP speaker and its sessions with the routers. Coordinator.mu guards it.
+type bgpSessions struct {
+	startSpeaker func(bgp.Global) (speaker, error)
+
+	plan bgpPlan
 	// speaker is nil if the plan is zero, or if the speaker failed to start.
 	speaker speaker
 	// connected is true once the speaker has been given the peers.
 	connected bool
-	err       error
+	// err is the last error of the speaker. Only configure clears it.
+	err error
 }
 
-// configureBGP starts, replaces or stops the speaker. connectBGP adds the peers later.
-func (c *Coordinator) configureBGP() {
-	b := &c.bgp
-	b.bgpPlan = planBGP(c.options.Name, c.config, c.links)
+// configure starts, replaces or stops the speaker. It calls withdrawRoutes before it stops one.
+// connect adds the peers later.
+func (b *bgpSessions) configure(plan bgpPlan, withdrawRoutes func()) {
+	b.plan = plan
 	b.connected = false
 	b.err = nil
 
-	if b.speaker != nil && b.speaker.Global() != b.global {
-		c.stopSpeaker()
+	if b.speaker != nil && b.speaker.Global() != plan.global {
+		withdrawRoutes()
+
+		const keepRoutes = false
+		b.speaker.Stop(keepRoutes)
+		b.speaker = nil
 	}
-	if b.speaker == nil && b.global.ASN != 0 {
-		b.speaker, b.err = c.host.StartSpeaker(b.global)
+	if b.speaker == nil && plan.global.ASN != 0 {
+		b.speaker, b.err = b.startSpeaker(plan.global)
 	}
 	if b.speaker != nil {
-		b.err = b.speaker.SetCommunities(b.communities)
+		b.err = b.speaker.SetCommunities(plan.communities)
 	}
 }
 
-func (c *Coordinator) stopSpeaker() {
-	for _, r := range c.routes {
-		if r.Mode == lb.AnnounceBGP {
-			c.withdraw(r)
-		}
+// close ends the sessions when the proxy stops. With keepRoutes, the routers wait for a restart.
+func (b *bgpSessions) close(keepRoutes bool) {
+	if b.speaker != nil {
+		b.speaker.Stop(keepRoutes)
 	}
-
-	const keepRoutes = false
-	c.bgp.speaker.Stop(keepRoutes)
-	c.bgp.speaker = nil
 }
 
-// connectBGP opens the sessions. It runs once this proxy knows which routes to advertise.
-func (c *Coordinator) connectBGP() {
-	b := &c.bgp
+// setLastResort replaces the addresses for which the routers should prefer other proxies. It needs
+// a speaker.
+func (b *bgpSessions) setLastResort(addresses map[netip.Addr]bool) {
+	if err := b.speaker.SetLastResort(addresses); err != nil {
+		b.err = err
+	}
+}
+
+// connect opens the sessions. It runs once this proxy knows which routes to advertise.
+func (b *bgpSessions) connect() {
 	if b.speaker == nil || b.connected {
 		return
 	}
 
 	b.connected = true
-	if err := b.speaker.SetPeers(b.peers); err != nil {
+	if err := b.speaker.SetPeers(b.plan.peers); err != nil {
 		b.err = err
 	}
 }
 
 // hasSessionFor reports whether an established session carries the routes of a family.
-func (b *bgpState) hasSessionFor(f family) bool {
+func (b *bgpSessions) hasSessionFor(f family) bool {
 	if b.speaker == nil {
 		return false
 	}
-	return slices.ContainsFunc(b.peers, func(peer bgp.Peer) bool {
+	return slices.ContainsFunc(b.plan.peers, func(peer bgp.Peer) bool {
 		session := b.speaker.Session(peer.Address)
 		return session.Established && slices.Contains(carriedFamilies(peer, session), f)
 	})
@@ -204,4 +214,94 @@ func durationOr(d *metav1.Duration, otherwise time.Duration) time.Duration {
 		return otherwise
 	}
 	return d.Duration
+}
+
+// sessionReport describes a proxy's BGP sessions.
+type sessionReport struct {
+	list    []v1alpha1.BGPSession
+	summary string
+	// families has an entry for each family with a session that is up or about to come up.
+	families map[family]bool
+	// problem describes the first session that is down.
+	problem Problem
+}
+
+// describe reports the sessions with the routers of spec, from which the plan was made.
+func (b *bgpSessions) describe(spec *v1alpha1.BGP) sessionReport {
+	if b.speaker == nil {
+		return sessionReport{}
+	}
+
+	report := sessionReport{families: map[family]bool{}}
+	established := 0
+	for _, router := range spec.Peers {
+		address, _ := netip.ParseAddr(router.Address) // The plan has no peer with an invalid address.
+		session := b.speaker.Session(address)
+		report.list = append(report.list, v1alpha1.BGPSession{Peer: router.Address, Established: session.Established})
+		if session.Established {
+			established++
+		}
+
+		peer := b.plan.peerAt(address)
+		if peer != nil && isUpOrOpening(session) {
+			for _, f := range carriedFamilies(*peer, session) {
+				report.families[f] = true
+			}
+		} else if !report.problem.exists() {
+			report.problem = problemf(v1alpha1.ReasonBGPSessionDown,
+				"the BGP session with %s is down: %s", router.Address, sessionAdvice(router, peer, session))
+		}
+	}
+
+	report.summary = fmt.Sprintf("%d/%d", established, len(report.list))
+	return report
+}
+
+// peerAt returns the peer with an address, or nil if the plan omits that router.
+func (p *bgpPlan) peerAt(address netip.Addr) *bgp.Peer {
+	for i := range p.peers {
+		if p.peers[i].Address == address {
+			return &p.peers[i]
+		}
+	}
+	return nil
+}
+
+func isUpOrOpening(s bgp.Session) bool {
+	notAddedYet := s.Since.IsZero()
+	return s.Established || notAddedYet || time.Since(s.Since) < sessionGrace
+}
+
+// carriedFamilies returns the families that a session offers, without those that the router refused.
+func carriedFamilies(peer bgp.Peer, session bgp.Session) []family {
+	offered := []family{familyOf(peer.Address)}
+	if peer.BothFamilies {
+		offered = []family{ipv4, ipv6}
+	}
+	if !session.Established {
+		return offered
+	}
+
+	accepted := map[family]bool{ipv4: session.IPv4, ipv6: session.IPv6}
+	return slices.DeleteFunc(offered, func(f family) bool { return !accepted[f] })
+}
+
+// sessionAdvice says how to repair a session. peer is nil if the plan omits the router.
+func sessionAdvice(router v1alpha1.BGPPeer, peer *bgp.Peer, session bgp.Session) string {
+	const basics = "the AS numbers, the router's list of neighbors, and TCP port 179"
+	secret := router.PasswordSecretRef
+	switch {
+	case secret != nil && peer == nil:
+		return fmt.Sprintf("the proxy cannot read a password of 1 to 80 bytes from key %s of Secret %s/%s; "+
+			"create it, and grant the proxies access unless it is named %s",
+			secret.Key, v1alpha1.SystemNamespace, secret.Name, v1alpha1.BGPSecret)
+	case session.LastError != "":
+		return session.LastError + "; compare the AS numbers and IP families in the ProxyPool with the router's configuration"
+	case secret != nil:
+		return fmt.Sprintf("the session does not open, possibly because of a wrong password; check key %s of Secret %s/%s, %s",
+			secret.Key, v1alpha1.SystemNamespace, secret.Name, basics)
+	default:
+		return "the session does not open; if the router expects a password, set passwordSecretRef in the ProxyPool; " +
+			"otherwise check " + basics
+	}
 }

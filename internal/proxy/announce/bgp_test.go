@@ -403,3 +403,31 @@ func TestAddressStaysRelayedWhenItsModeChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestBGPSessionsWithdrawRoutesBeforeReplacingSpeaker(t *testing.T) {
+	var started []*fakeSpeaker
+	start := func(global bgp.Global) (speaker, error) {
+		s := &fakeSpeaker{node: &node{lan: &lan{}}, global: global}
+		started = append(started, s)
+		return s, nil
+	}
+	withdrawals := 0
+	withdraw := func() {
+		withdrawals++
+		if started[0].stopped {
+			t.Error("the speaker stopped before its routes were withdrawn")
+		}
+	}
+	sessions := bgpSessions{startSpeaker: start}
+
+	for _, asn := range []uint32{65001, 65001, 65002} {
+		sessions.configure(bgpPlan{global: bgp.Global{ASN: asn}}, withdraw)
+	}
+
+	if len(started) != 2 || withdrawals != 1 {
+		t.Fatalf("got %d speakers and %d withdrawals, want 2 and 1", len(started), withdrawals)
+	}
+	if !started[0].stopped {
+		t.Error("the replaced speaker still runs")
+	}
+}

@@ -19,7 +19,7 @@ func (c *Coordinator) Disputed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	return slices.ContainsFunc(c.subnets, func(s *subnet) bool { return s.claim().Kind != membership.NoClaim })
+	return slices.ContainsFunc(c.subnets.all, func(s *subnet) bool { return s.claim().Kind != membership.NoClaim })
 }
 
 // HubAnswered records that the hub has just confirmed that this proxy is in service.
@@ -38,8 +38,8 @@ func (s *subnet) claim() membership.Claim {
 }
 
 // claimProblem describes the first claim with the given verdict, which is Followed or Ignored.
-func (c *Coordinator) claimProblem(verdict membership.Verdict) Problem {
-	for _, s := range c.subnets {
+func (set *subnetSet) claimProblem(verdict membership.Verdict) Problem {
+	for _, s := range set.all {
 		claim := s.claim()
 		if claim.Verdict != verdict {
 			continue
@@ -65,7 +65,7 @@ func (c *Coordinator) claimProblem(verdict membership.Verdict) Problem {
 
 // markContested marks the peers that report the IP or hardware address of another proxy, and records
 // the first such pair. Nothing tells which of the two is right. A fenced peer contests nothing.
-func (c *Coordinator) markContested(s *subnet, peers []membership.Peer) {
+func (s *subnet) markContested(ownName string, peers []membership.Peer) {
 	s.conflict = Problem{}
 	record := func(first, second string) {
 		s.conflict = firstProblem(s.conflict, problemf(v1alpha1.ReasonPeerConflict,
@@ -82,7 +82,7 @@ func (c *Coordinator) markContested(s *subnet, peers []membership.Peer) {
 		host := s.peerHosts[p.Name]
 		if overlap(host, own) {
 			peers[i].Contested = true
-			record(c.options.Name, p.Name)
+			record(ownName, p.Name)
 		}
 		for j, earlier := range peers[:i] {
 			if !earlier.Fenced && overlap(host, s.peerHosts[earlier.Name]) {
@@ -96,8 +96,8 @@ func (c *Coordinator) markContested(s *subnet, peers []membership.Peer) {
 
 func overlap(a, b relay.Hop) bool { return a.Address == b.Address || a.MAC == b.MAC }
 
-func (c *Coordinator) conflictProblem() Problem {
-	for _, s := range c.subnets {
+func (set *subnetSet) conflictProblem() Problem {
+	for _, s := range set.all {
 		if s.conflict.exists() {
 			return s.conflict
 		}

@@ -7,16 +7,13 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/util/backoff"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -65,17 +62,15 @@ const (
 	leavingPool
 )
 
-// Coordinator decides which addresses this proxy announces. It is safe for concurrent use.
+// Coordinator decides which addresses this proxy announces. It holds the inputs of that decision, and
+// calls the parts that own the remaining state. It is safe for concurrent use.
 type Coordinator struct {
 	options Options
 	host    host
 	log     *slog.Logger
 	key     *ecdh.PrivateKey
-	changed chan struct{}
-	status  atomic.Pointer[Status]
-	// linksChanged is true if the next tick must list the host's links.
-	linksChanged atomic.Bool
 
+	// mu guards the fields below, except where the comment of a part says otherwise.
 	mu sync.Mutex
 	// config and dataplane are nil until they are first set.
 	config    *Config
@@ -86,59 +81,38 @@ type Coordinator struct {
 	// restarting is true after DrainForRestart.
 	restarting bool
 	// hubAnswered is the time of the last call to HubAnswered.
-	hubAnswered time.Time
+	hubAnswered     time.Time
+	lastMaintenance time.Time
 
-	routes map[Route]*route
-	// probing holds the layer 2 routes whose address is not known to be unique.
-	probing map[*route]bool
-	// unserved holds the allocated addresses whose traffic cannot have reached this host yet.
-	unserved sets.Set[netip.Addr]
-	// retired holds the routes without frontends.
-	retired map[*route]bool
-	// digest identifies the routes that have frontends.
-	digest uint64
-	// failed lists the addresses without a working frontend, in order.
-	failed []netip.Addr
-	// findings describes the addresses with other faults. yieldedSince holds those that this proxy yields.
-	findings     map[netip.Addr]monitor.Finding
-	yieldedSince map[netip.Addr]time.Time
-	// assessmentsOutdated is true if the next tick must rebuild the assessments of the subnets.
-	assessmentsOutdated bool
-	arrivals            arrivals
-
-	// links are all subnets of the host, and layer2Links are those that the ProxyPool allows.
-	links, layer2Links []link
-	// subnets are the links that routes have used.
-	subnets   []*subnet
-	socket    socket
-	bgp       bgpState
-	flows     flowState
-	pathTests pathTests
-
-	// ringsPruned is true if the kernel has no relay tables of other subnets.
-	ringsPruned bool
-	// statusOutdated is true if the status must be recomputed at the end of the next tick.
-	statusOutdated               bool
-	lastMaintenance, lastRecheck time.Time
-	// These are the last errors from listing the links, opening the socket and announcing a route.
-	linksErr, socketErr, announceErr error
+	routes     *routeTable
+	duplicates *duplicateDetector
+	faults     faultTracker
+	links      hostLinks
+	subnets    subnetSet
+	heartbeats heartbeatSocket
+	bgp        bgpSessions
+	flows      flowTracker
+	pathTests  *pathTests
+	arrivals   arrivals
+	status     *statusPublisher
 }
 
 // New returns a Coordinator. It only records the calls to Apply and Configure until Run is called.
 func New(o Options) *Coordinator { return newCoordinator(o, linuxHost{log: o.Logger}) }
 
 func newCoordinator(o Options, h host) *Coordinator {
+	status := newStatusPublisher(o.Logger, o.Metrics)
 	c := &Coordinator{
-		options:   o,
-		host:      h,
-		log:       o.Logger,
-		changed:   make(chan struct{}, 1),
-		routes:    map[Route]*route{},
-		probing:   map[*route]bool{},
-		retired:   map[*route]bool{},
-		pathTests: pathTests{awaited: map[pathTest]chan int{}, serving: map[string]int{}},
-		unserved:  sets.New[netip.Addr](),
+		options:    o,
+		host:       h,
+		log:        o.Logger,
+		routes:     newRouteTable(o.Logger, o.Metrics, status.invalidate),
+		duplicates: newDuplicateDetector(o.Logger, status.invalidate),
+		heartbeats: heartbeatSocket{open: h.OpenSocket},
+		bgp:        bgpSessions{startSpeaker: h.StartSpeaker},
+		status:     status,
 	}
+	c.pathTests = newPathTests(&c.mu, h.Handshakes, o.Logger)
 	if o.Flows != nil {
 		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
 	}
@@ -146,10 +120,10 @@ func newCoordinator(o Options, h host) *Coordinator {
 }
 
 // Status returns the latest status, or nil before the Coordinator has started announcing.
-func (c *Coordinator) Status() *Status { return c.status.Load() }
+func (c *Coordinator) Status() *Status { return c.status.latest.Load() }
 
 // Changed is signaled when the result of Status changes.
-func (c *Coordinator) Changed() <-chan struct{} { return c.changed }
+func (c *Coordinator) Changed() <-chan struct{} { return c.status.changed }
 
 // Configure replaces the configuration, which must not be modified afterwards.
 func (c *Coordinator) Configure(config *Config) {
@@ -173,16 +147,17 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	withheldChanged := c.dataplane != nil && !c.dataplane.Withheld.Equal(d.Withheld)
 	c.dataplane = &d
 	if fenceChanged && !d.Stopped {
-		for _, s := range c.subnets {
+		for _, s := range c.subnets.all {
 			c.joinGroup(s) // Like a starting proxy, this one has yet to show that it reaches its targets.
 		}
 	}
-	touched := c.countFrontends(changes)
+	c.duplicates.recordFrontends(changes)
+	touched := c.routes.countFrontends(changes)
 
-	failed := c.failedAddresses()
-	failedChanged := !slices.Equal(failed, c.failed)
-	c.failed = failed
-	c.assessmentsOutdated = c.assessmentsOutdated || failedChanged
+	failedChanged := c.routes.updateFailed(d.Rejected)
+	if failedChanged {
+		c.faults.invalidate()
+	}
 
 	c.dropRetired()
 	for _, r := range touched {
@@ -194,15 +169,32 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 		c.decideAll()
 	}
 	if c.active && c.hasUnreportedProblem(touched) {
-		c.publishStatus()
+		c.status.publish(c.computeStatus())
 	}
+}
+
+// Allocated records that this host has never served an address. Only such an address can become foreign,
+// because anyone on the subnet can forge a later conflict.
+func (c *Coordinator) Allocated(a netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.duplicates.markUnserved(a, c.routes.routesOf(a))
+}
+
+// Freed undoes Allocated.
+func (c *Coordinator) Freed(a netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.duplicates.forgetUnserved(a)
 }
 
 // Run announces addresses until ctx is done. If the host then stops forwarding, Run hands the
 // addresses to the peers before it returns. Otherwise, the peers and routers wait for a restart.
 // key is the X25519 key that authenticates this proxy's heartbeats.
 func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
-	stopWatching, err := c.host.WatchLinks(&c.linksChanged)
+	stopWatching, err := c.host.WatchLinks(&c.links.changed)
 	if err != nil {
 		return err
 	}
@@ -215,7 +207,7 @@ func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
 	}
 
 	c.key = key
-	c.linksChanged.Store(true)
+	c.links.changed.Store(true)
 	// Unlike a ticker, sleeping never yields two ticks in quick succession after a stall.
 	for ctx.Err() == nil {
 		interval := c.tick()
@@ -236,7 +228,7 @@ func (c *Coordinator) DrainForRestart() bool {
 
 	isPeer := func(name string) bool { return name != c.options.Name }
 	hasFitPeer := func(s *subnet) bool { return slices.ContainsFunc(s.group.Announcers(), isPeer) }
-	c.restarting = c.active && c.relayEnabled() && slices.ContainsFunc(c.subnets, hasFitPeer)
+	c.restarting = c.active && c.config.relayEnabled() && slices.ContainsFunc(c.subnets.all, hasFitPeer)
 	return c.restarting
 }
 
@@ -256,7 +248,7 @@ func (c *Coordinator) handOver(how departure) {
 	c.mu.Lock()
 	c.departure = how
 	c.decideAll()
-	sendsHeartbeats := len(c.subnets) > 0
+	sendsHeartbeats := len(c.subnets.all) > 0
 	c.mu.Unlock()
 
 	if !sendsHeartbeats {
@@ -274,24 +266,13 @@ func (c *Coordinator) close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.bgp.speaker != nil {
-		keepRoutes := c.departure == staying
-		c.bgp.speaker.Stop(keepRoutes)
-	}
-	for _, s := range c.subnets {
-		s.close()
-	}
-	if c.socket != nil {
-		c.socket.Close()
-	}
+	keepRoutes := c.departure == staying
+	c.bgp.close(keepRoutes)
+	c.subnets.closeAll()
+	c.heartbeats.close()
 
 	c.active = false
-	c.subnets = nil
-	c.socket = nil
-	for _, r := range c.routes {
-		r.subnet = nil
-		r.protocol = nil
-	}
+	c.routes.detach()
 
 	if c.departure == leavingPool {
 		return c.host.DeleteRelayTablesExcept()
@@ -313,71 +294,79 @@ func (c *Coordinator) tick() time.Duration {
 		c.maintain()
 	}
 
-	c.ensureSocket()
-	c.configureFlowExchange()
+	needsSocket := len(c.subnets.all) > 0
+	c.heartbeats.ensure(c.config.heartbeatPort(), needsSocket, c.receiveHeartbeat)
+	if c.active {
+		inputs := flowInputs{config: c.config, direct: c.routes.directFrontends > 0, stopped: c.dataplane.Stopped}
+		c.flows.configure(inputs, c.subnets.all)
+	}
+
 	c.assess()
 	local := c.localState()
-	for _, s := range c.subnets {
-		c.handlePathMessages(s)
+	for _, s := range c.subnets.all {
+		c.pathTests.handleMessages(s, c.options.Fitness.HasPort)
 		c.exchangeHeartbeats(s, local)
 	}
-	c.detectLostPeers()
+	c.flows.detectLostPeers(c.config.Peers, c.subnets.all)
 
-	c.probeNewForDuplicates(maintenanceDue)
-	c.probeAnnouncedForDuplicates()
+	c.duplicates.probeNew(maintenanceDue, c.onUnique)
+	c.duplicates.probeAnnounced(c.routes.all)
 
 	// The steps above decide what to announce. Tell the neighbors in the same tick.
-	for _, s := range c.subnets {
+	for _, s := range c.subnets.all {
 		if s.isUsable() {
 			s.responder.Tick()
 		}
 	}
 
-	if c.active && !slices.ContainsFunc(c.subnets, (*subnet).isStarting) {
-		c.connectBGP()
+	if c.active && !slices.ContainsFunc(c.subnets.all, (*subnet).isStarting) {
+		c.bgp.connect()
 		c.pruneRings()
 	}
-	if c.statusOutdated {
-		c.publishStatus()
+	if c.status.outdated {
+		c.status.publish(c.computeStatus())
 	}
-	return c.heartbeatInterval()
+	return c.config.heartbeatInterval()
 }
 
 // refreshLinks applies changes of the host's links. Its first success activates the Coordinator.
 func (c *Coordinator) refreshLinks() {
-	changed := c.linksChanged.Swap(false)
-	if !changed {
+	listed, differs := c.links.refresh(c.host.Links)
+	if !listed || c.active && !differs {
 		return
 	}
 
-	links, err := c.host.Links()
-	c.linksErr = err
-	if err != nil {
-		c.linksChanged.Store(true) // Retry in the next tick.
-		return
-	}
-	if c.active && slices.Equal(links, c.links) {
-		return
-	}
-
-	c.links = links
 	c.active = true
 	c.reconfigure()
 }
 
+// assess gives each subnet the faults of its addresses, and demotes the unusable BGP routes.
+func (c *Coordinator) assess() {
+	if !c.faults.refresh(c.options.Fitness) {
+		return
+	}
+
+	if c.bgp.speaker != nil {
+		c.bgp.setLastResort(c.faults.lastResorts(c.routes, c.config))
+	}
+	for _, s := range c.subnets.all {
+		s.assessment = c.faults.assessmentFor(s, c.routes)
+	}
+}
+
 // reconfigure applies a change of the configuration or of the host's links.
 func (c *Coordinator) reconfigure() {
-	c.layer2Links = allowedLinks(c.links, c.config.Pool.Interfaces)
-	c.configureBGP()
-	for _, s := range slices.Clone(c.subnets) {
+	c.links.restrictTo(c.config.Pool.Interfaces)
+	c.bgp.configure(planBGP(c.options.Name, c.config, c.links.all), c.routes.withdrawBGP)
+	for _, s := range slices.Clone(c.subnets.all) {
 		c.reconfigureSubnet(s)
 	}
 
-	c.announceErr = nil
-	c.ringsPruned = false
-	c.assessmentsOutdated = true
-	c.statusOutdated = true
-	for _, r := range c.routes {
+	c.routes.announceErr = nil
+	c.subnets.ringsPruned = false
+	c.faults.invalidate()
+	c.status.invalidate()
+	for _, r := range c.routes.all {
 		c.place(r)
 	}
 }
@@ -386,13 +375,17 @@ func (c *Coordinator) reconfigure() {
 // periodic measurements.
 func (c *Coordinator) maintain() {
 	c.lastMaintenance = time.Now()
-	c.statusOutdated = true
-	c.trackFaults()
-	c.trackFlowFailures()
-	c.countArrivals()
+	c.status.invalidate()
+	c.faults.trackYields(c.routes)
+	c.flows.trackFailures()
+	if status := c.Status(); status != nil && status.Drained {
+		c.arrivals.record(c.subnets.countArrivals())
+	} else {
+		c.arrivals.reset()
+	}
 
-	mustReconfigure := c.announceErr != nil || c.bgp.err != nil
-	for _, s := range c.subnets {
+	mustReconfigure := c.routes.announceErr != nil || c.bgp.err != nil
+	for _, s := range c.subnets.all {
 		if s.responder == nil {
 			c.openResponder(s)
 		}
@@ -400,7 +393,7 @@ func (c *Coordinator) maintain() {
 			mustReconfigure = true
 		}
 		s.ring.Verify()
-		c.checkDefaultRoute(s)
+		s.checkDefaultRoute(c.host)
 	}
 	if mustReconfigure {
 		c.reconfigure()
@@ -412,10 +405,10 @@ func (c *Coordinator) localState() membership.Local {
 	return membership.Local{
 		Status:           c.localStatus(),
 		ForwardsInKernel: c.options.ForwardsInKernel,
-		Digest:           c.digest,
+		Digest:           c.routes.digest,
 		Version:          c.dataplane.Version,
 		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
-		AwaitsFlows:      c.awaitsFlows(),
+		AwaitsFlows:      c.flows.awaitsFlows(c.subnets.all),
 	}
 }
 

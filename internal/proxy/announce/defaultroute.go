@@ -13,9 +13,9 @@ const (
 	routeLost
 )
 
-func (c *Coordinator) checkDefaultRoute(s *subnet) {
+func (s *subnet) checkDefaultRoute(h host) {
 	switch {
-	case c.host.HasDefaultRoute(s.family()):
+	case h.HasDefaultRoute(s.family()):
 		s.defaultRoute = routed
 	case s.defaultRoute == routed:
 		s.defaultRoute = routeLost
@@ -23,8 +23,8 @@ func (c *Coordinator) checkDefaultRoute(s *subnet) {
 }
 
 // defaultRouteProblem reports a default route that this host has lost, or that only its peers have.
-func (c *Coordinator) defaultRouteProblem() Problem {
-	for _, s := range c.subnets {
+func (set *subnetSet) defaultRouteProblem() Problem {
+	for _, s := range set.all {
 		if s.defaultRoute == routeLost || s.group.LacksDefaultRoute() {
 			return problemf(v1alpha1.ReasonNoDefaultRoute,
 				"the host has no IPv%d default route, so it cannot answer clients in other networks; "+

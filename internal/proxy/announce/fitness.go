@@ -22,48 +22,60 @@ type Fitness interface {
 	HasPort(netip.AddrPort) bool
 }
 
-// assess gives each subnet the faults of its addresses.
-func (c *Coordinator) assess() {
-	findings, changed := c.options.Fitness.Assess()
-	if !changed && !c.assessmentsOutdated {
-		return
-	}
-	c.findings = findings
-	c.assessmentsOutdated = false
-	c.demoteUnusableRoutes()
-
-	for _, s := range c.subnets {
-		s.assessment = &membership.Assessment{
-			Impaired: map[netip.Addr]membership.Impairment{},
-			Unusable: map[netip.Addr]bool{},
-			Rejected: c.failed,
-		}
-		for a, finding := range findings {
-			if c.hasRouteOn(s, a) {
-				s.assessment.Impaired[a] = finding.Impairment
-				s.assessment.Unusable[a] = finding.Unusable
-			}
-		}
-	}
+// faultTracker owns the monitor's findings, and records which addresses this proxy yields because of
+// them. Coordinator.mu guards it.
+type faultTracker struct {
+	// findings describes the addresses with faults, other than those in routeTable.failed.
+	findings map[netip.Addr]monitor.Finding
+	// yieldedSince holds the addresses in findings that this proxy yields.
+	yieldedSince map[netip.Addr]time.Time
+	// outdated is true if the subnets need new assessments even if the findings stay the same.
+	outdated bool
 }
 
-// demoteUnusableRoutes lets the routers choose among proxies that exchange no heartbeats. Such proxies cannot
-// relay connections either, so this applies only to addresses that have no working backend on this one.
-func (c *Coordinator) demoteUnusableRoutes() {
-	if c.bgp.speaker == nil {
-		return
+// invalidate makes the next call to refresh return true.
+func (f *faultTracker) invalidate() { f.outdated = true }
+
+// refresh reads the findings, and reports whether the subnets need new assessments.
+func (f *faultTracker) refresh(fitness Fitness) bool {
+	findings, changed := fitness.Assess()
+	if !changed && !f.outdated {
+		return false
 	}
 
+	f.findings = findings
+	f.outdated = false
+	return true
+}
+
+// assessmentFor returns the faults of the addresses on a subnet.
+func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.Assessment {
+	assessment := &membership.Assessment{
+		Impaired: map[netip.Addr]membership.Impairment{},
+		Unusable: map[netip.Addr]bool{},
+		Rejected: routes.failed,
+	}
+	for a, finding := range f.findings {
+		if routes.hasRouteOn(s, a) {
+			assessment.Impaired[a] = finding.Impairment
+			assessment.Unusable[a] = finding.Unusable
+		}
+	}
+	return assessment
+}
+
+// lastResorts returns the BGP routes to demote, so that the routers can choose among proxies that
+// exchange no heartbeats. Such proxies cannot relay connections either, so this applies only to
+// addresses that have no working backend on this one.
+func (f *faultTracker) lastResorts(routes *routeTable, config *Config) map[netip.Addr]bool {
 	demoted := map[netip.Addr]bool{}
-	for a, finding := range c.findings {
-		r := c.routes[Route{Address: a, Mode: lb.AnnounceBGP}]
-		if r != nil && finding.Unusable && c.unmonitoredPeerAdvertises(r.subnet) {
+	for a, finding := range f.findings {
+		r := routes.all[Route{Address: a, Mode: lb.AnnounceBGP}]
+		if r != nil && finding.Unusable && config.unmonitoredPeerAdvertises(r.subnet) {
 			demoted[a] = true
 		}
 	}
-	if err := c.bgp.speaker.SetLastResort(demoted); err != nil {
-		c.bgp.err = err
-	}
+	return demoted
 }
 
 // isYielded reports whether this proxy leaves a route to peers that serve it better.
@@ -74,28 +86,28 @@ func (r *route) isYielded() bool {
 	return r.frontends > 0 && r.subnet.isUsable() && r.subnet.group.Yields(r.Address)
 }
 
-// trackFaults records since when this proxy has yielded each route because of a fault that its peers lack.
-func (c *Coordinator) trackFaults() {
+// trackYields records since when this proxy has yielded each route because of a fault that its peers lack.
+func (f *faultTracker) trackYields(routes *routeTable) {
 	hasOwnFault := func(r *route) bool { return r.isYielded() && r.subnet.group.HasFitterPeer(r.Address) }
 	since := map[netip.Addr]time.Time{}
-	for a := range c.findings {
-		if !slices.ContainsFunc(c.routesOf(a), hasOwnFault) {
+	for a := range f.findings {
+		if !slices.ContainsFunc(routes.routesOf(a), hasOwnFault) {
 			continue
 		}
 
-		since[a] = c.yieldedSince[a]
+		since[a] = f.yieldedSince[a]
 		if since[a].IsZero() {
 			since[a] = time.Now()
 		}
 	}
-	c.yieldedSince = since
+	f.yieldedSince = since
 }
 
 // yieldProblem describes the addresses that have no failover to this proxy.
-func (c *Coordinator) yieldProblem() Problem {
+func (f *faultTracker) yieldProblem() Problem {
 	var addresses []netip.Addr
-	for a, since := range c.yieldedSince {
-		if time.Since(since) >= yieldGrace && c.findings[a].Faults > 0 {
+	for a, since := range f.yieldedSince {
+		if time.Since(since) >= yieldGrace && f.findings[a].Faults > 0 {
 			addresses = append(addresses, a)
 		}
 	}
@@ -104,7 +116,7 @@ func (c *Coordinator) yieldProblem() Problem {
 	}
 
 	first := slices.MinFunc(addresses, netip.Addr.Compare)
-	cause := c.findings[first].Cause
+	cause := f.findings[first].Cause
 	if len(addresses) == 1 {
 		return problemf(v1alpha1.ReasonAddressesYielded, "the proxy leaves %s to its peers: %s", first, cause)
 	}
@@ -113,14 +125,14 @@ func (c *Coordinator) yieldProblem() Problem {
 }
 
 // describeYields sets the fields of status that concern yielded and faulty addresses.
-func (c *Coordinator) describeYields(status *Status) {
+func (f *faultTracker) describeYields(status *Status, routes *routeTable) {
 	status.Yielded = map[netip.Addr]bool{}
-	for _, r := range c.routes {
+	for _, r := range routes.all {
 		switch {
 		case r.isYielded():
 			status.Yielded[r.Address] = true
 			status.YieldedAddresses = append(status.YieldedAddresses, r.Address.String())
-		case c.findings[r.Address].Faults > 0:
+		case f.findings[r.Address].Faults > 0:
 			status.Yielded[r.Address] = false
 		}
 	}

@@ -416,3 +416,20 @@ func TestPathTestComparesBothProxies(t *testing.T) {
 		expect(a, 80, true, monitor.PathResult{}, false)
 	})
 }
+
+func TestFaultTrackerReassessesOnlyAfterChange(t *testing.T) {
+	fitness := &fakeFitness{node: &node{lan: &lan{}, findings: map[netip.Addr]monitor.Finding{address4: faults(1, 1)}}}
+	var tracker faultTracker
+
+	if !tracker.refresh(fitness) || tracker.findings[address4].Faults != 1 {
+		t.Errorf("got findings %v, want a new assessment with one fault", tracker.findings)
+	}
+	if tracker.refresh(fitness) {
+		t.Error("unchanged findings caused a new assessment")
+	}
+
+	tracker.invalidate()
+	if !tracker.refresh(fitness) {
+		t.Error("invalidate caused no new assessment")
+	}
+}

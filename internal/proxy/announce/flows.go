@@ -27,12 +27,12 @@ type flowExchange interface {
 	PeerLost()
 }
 
-// flowState is the part of a Coordinator that concerns displaced flows.
-type flowState struct {
+// flowTracker owns the exchange of displaced flows: its configuration, the wait for the peers' flows at
+// startup, and the peers that are lost or failing. Coordinator.mu guards it, but exchange is set
+// before Run and is safe for concurrent use.
+type flowTracker struct {
 	// exchange is nil if the data plane does not forward directly.
 	exchange flowExchange
-	// directFrontends counts the announced frontends with lb.ForwardDirect.
-	directFrontends int
 	// inputs and addresses determined the configuration of the exchange.
 	inputs    flowInputs
 	addresses []netip.Prefix
@@ -55,19 +55,17 @@ type livePeer struct {
 	subnet netip.Prefix
 }
 
-// configureFlowExchange passes changes of the pool and of this proxy's addresses to the exchange.
-func (c *Coordinator) configureFlowExchange() {
-	f := &c.flows
-	if f.exchange == nil || !c.active {
+// configure passes changes of the pool and of this proxy's addresses to the exchange.
+func (f *flowTracker) configure(inputs flowInputs, subnets []*subnet) {
+	if f.exchange == nil {
 		return
 	}
 	if f.waitUntil.IsZero() {
 		f.waitUntil = time.Now().Add(flowWait)
 	}
 
-	inputs := flowInputs{config: c.config, direct: f.directFrontends > 0, stopped: c.dataplane.Stopped}
 	var addresses []netip.Prefix
-	for _, s := range c.subnets {
+	for _, s := range subnets {
 		if s.responder != nil { // The peers know only these.
 			addresses = append(addresses, s.address)
 		}
@@ -78,8 +76,8 @@ func (c *Coordinator) configureFlowExchange() {
 	f.inputs = inputs
 	f.addresses = addresses
 
-	config := flowsync.Config{Port: uint16(c.heartbeatPort()), Addresses: addresses, ForwardsDirectly: inputs.direct}
-	for _, p := range c.config.Peers {
+	config := flowsync.Config{Port: uint16(inputs.config.heartbeatPort()), Addresses: addresses, ForwardsDirectly: inputs.direct}
+	for _, p := range inputs.config.Peers {
 		if !p.Fenced && !inputs.stopped {
 			config.Peers = append(config.Peers, flowsync.Peer{Name: p.Name, PublicKey: p.PublicKey, Addresses: p.addresses()})
 		}
@@ -99,14 +97,14 @@ func (p Peer) addresses() []netip.Addr {
 }
 
 // awaitsFlows reports whether this proxy has just started, and lacks the flows of a peer that may be alive.
-func (c *Coordinator) awaitsFlows() bool {
-	if c.flows.exchange == nil || !time.Now().Before(c.flows.waitUntil) {
+func (f *flowTracker) awaitsFlows(subnets []*subnet) bool {
+	if f.exchange == nil || !time.Now().Before(f.waitUntil) {
 		return false
 	}
 
-	for _, name := range c.flows.exchange.Awaited() {
+	for _, name := range f.exchange.Awaited() {
 		seesDeadHost := func(s *subnet) bool { return s.group.HostIsDead(name) }
-		if !slices.ContainsFunc(c.subnets, seesDeadHost) {
+		if !slices.ContainsFunc(subnets, seesDeadHost) {
 			return true
 		}
 	}
@@ -114,55 +112,55 @@ func (c *Coordinator) awaitsFlows() bool {
 }
 
 // detectLostPeers tells the data plane if a peer has stopped attracting traffic since the last tick.
-func (c *Coordinator) detectLostPeers() {
-	if c.flows.exchange == nil {
+func (f *flowTracker) detectLostPeers(peers []Peer, subnets []*subnet) {
+	if f.exchange == nil {
 		return
 	}
 
 	live := map[livePeer]bool{}
-	for _, s := range c.subnets {
+	for _, s := range subnets {
 		for _, name := range s.group.MemberPeers() {
 			live[livePeer{name: name, subnet: s.prefix()}] = true
 		}
 	}
-	for _, p := range c.config.Peers {
-		if p.attractsTraffic() && !c.sharesSubnetWith(p.Name) {
+	for _, p := range peers {
+		if p.attractsTraffic() && !sharesSubnetWith(subnets, p.Name) {
 			live[livePeer{name: p.Name}] = true
 		}
 	}
 
-	for p := range c.flows.livePeers {
-		joinedSubnet := !p.subnet.IsValid() && c.sharesSubnetWith(p.name)
+	for p := range f.livePeers {
+		joinedSubnet := !p.subnet.IsValid() && sharesSubnetWith(subnets, p.name)
 		if !live[p] && !joinedSubnet {
-			c.flows.exchange.PeerLost()
+			f.exchange.PeerLost()
 			break
 		}
 	}
-	c.flows.livePeers = live
+	f.livePeers = live
 }
 
-func (c *Coordinator) trackFlowFailures() {
+func (f *flowTracker) trackFailures() {
 	since := map[string]time.Time{}
-	for p := range c.flows.livePeers { // Empty without an exchange.
-		if c.flows.exchange.Failing(p.name) {
-			since[p.name] = cmp.Or(c.flows.failingSince[p.name], time.Now())
+	for p := range f.livePeers { // Empty without an exchange.
+		if f.exchange.Failing(p.name) {
+			since[p.name] = cmp.Or(f.failingSince[p.name], time.Now())
 		}
 	}
-	c.flows.failingSince = since
+	f.failingSince = since
 }
 
-// flowProblem describes the first live peer with which the exchange keeps failing.
-func (c *Coordinator) flowProblem() Problem {
-	for _, p := range c.config.Peers {
-		if since, failing := c.flows.failingSince[p.Name]; failing && time.Since(since) >= flowFailureGrace {
+// problem describes the first live peer with which the exchange keeps failing.
+func (f *flowTracker) problem(config *Config) Problem {
+	for _, p := range config.Peers {
+		if since, failing := f.failingSince[p.Name]; failing && time.Since(since) >= flowFailureGrace {
 			return problemf(v1alpha1.ReasonFlowExchangeFailed,
 				"the proxy cannot exchange flows with proxy %s, so directly forwarded connections may break in a failover; "+
-					"allow TCP port %d between their hosts, or check their logs", p.Name, c.heartbeatPort())
+					"allow TCP port %d between their hosts, or check their logs", p.Name, config.heartbeatPort())
 		}
 	}
 	return Problem{}
 }
 
-func (c *Coordinator) sharesSubnetWith(name string) bool {
-	return slices.ContainsFunc(c.subnets, func(s *subnet) bool { return s.group.HasPeer(name) })
+func sharesSubnetWith(subnets []*subnet, name string) bool {
+	return slices.ContainsFunc(subnets, func(s *subnet) bool { return s.group.HasPeer(name) })
 }

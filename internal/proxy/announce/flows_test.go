@@ -5,6 +5,7 @@ import (
 	"crypto/ecdh"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -129,5 +130,27 @@ func TestLastingFailureOfFlowExchangeIsReported(t *testing.T) {
 		b.powerOff()
 		l.run(afterFailover + 2*maintenanceInterval)
 		a.expectHealthy()
+	})
+}
+
+func TestFlowTrackerReportsFailingAndLostPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		exchange := &fakeExchange{}
+		tracker := flowTracker{exchange: exchange}
+		config := &Config{Peers: []Peer{{Name: "b", Advertises: true}}}
+
+		tracker.detectLostPeers(config.Peers, nil)
+		tracker.trackFailures()
+		if got := tracker.problem(config); got.exists() {
+			t.Errorf("got problem %v during the grace period", got)
+		}
+
+		time.Sleep(flowFailureGrace)
+		if got := tracker.problem(config).Reason; got != v1alpha1.ReasonFlowExchangeFailed {
+			t.Errorf("got reason %q, want %q", got, v1alpha1.ReasonFlowExchangeFailed)
+		}
+
+		tracker.detectLostPeers(nil, nil)
+		exchange.expectLosses(t, 1)
 	})
 }

@@ -5,44 +5,67 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
-func (c *Coordinator) heartbeatInterval() time.Duration {
-	if h := c.config.Pool.Heartbeat; h != nil {
-		return durationOr(h.Interval, defaultInterval)
-	}
-	return defaultInterval
+// heartbeatSocket owns the UDP socket that carries the heartbeats of all subnets. Coordinator.mu guards it.
+type heartbeatSocket struct {
+	open func(port int, receive func(packet []byte)) (socket, error)
+
+	// socket is nil until a subnet needs it, or if it could not be opened.
+	socket socket
+	// err is the last error from opening the socket.
+	err error
 }
 
-func (c *Coordinator) heartbeatPort() int {
-	if h := c.config.Pool.Heartbeat; h != nil && h.Port != 0 {
-		return int(h.Port)
+// ensure opens the socket once it is needed, or moves it to another port.
+func (h *heartbeatSocket) ensure(port int, needed bool, receive func(packet []byte)) {
+	if h.socket != nil && h.socket.Port() != port {
+		h.close()
 	}
-	return defaultPort
-}
-
-// ensureSocket opens the heartbeat socket once a subnet needs it, or moves it to another port.
-func (c *Coordinator) ensureSocket() {
-	port := c.heartbeatPort()
-	if c.socket != nil && c.socket.Port() != port {
-		c.socket.Close()
-		c.socket = nil
-	}
-	if c.socket != nil || len(c.subnets) == 0 {
-		c.socketErr = nil
+	if h.socket != nil || !needed {
+		h.err = nil
 		return
 	}
 
-	opened, err := c.host.OpenSocket(port, c.receiveHeartbeat)
+	opened, err := h.open(port, receive)
 	if err != nil {
-		c.socketErr = fmt.Errorf("%w; free the port, or set spec.heartbeat.port in the ProxyPool", err)
+		h.err = fmt.Errorf("%w; free the port, or set spec.heartbeat.port in the ProxyPool", err)
 		return
 	}
-	c.socket = opened
-	c.socketErr = nil
+	h.socket = opened
+	h.err = nil
+}
+
+func (h *heartbeatSocket) close() {
+	if h.socket != nil {
+		h.socket.Close()
+		h.socket = nil
+	}
+}
+
+func (h *heartbeatSocket) send(p membership.Packet, config *Config) {
+	if h.socket == nil {
+		return
+	}
+	to := netip.AddrPortFrom(p.To, uint16(config.heartbeatPort()))
+	h.socket.Send(p.Data, to, config.heartbeatInterval()/2)
+}
+
+// dispatch passes a packet to the group that knows its sender. It returns the reason for
+// which the packet was dropped, if any.
+func (h *heartbeatSocket) dispatch(packet []byte, subnets []*subnet, config *Config) error {
+	for _, s := range subnets {
+		reply, err := s.group.Receive(packet)
+		if reply != nil {
+			h.send(*reply, config)
+		}
+		if !errors.Is(err, membership.ErrUnknownSender) {
+			return err
+		}
+	}
+	return membership.ErrUnknownSender
 }
 
 // exchangeHeartbeats advances a subnet's group by one interval and acts on the result.
@@ -58,7 +81,7 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	local.Assessment = s.assessment
 	result := s.group.Tick(local)
 	for _, packet := range result.Send {
-		c.sendHeartbeat(packet)
+		c.heartbeats.send(packet, c.config)
 	}
 	for _, silentPeer := range result.Probe {
 		s.responder.Probe(silentPeer)
@@ -77,34 +100,11 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	}
 }
 
-func (c *Coordinator) sendHeartbeat(p membership.Packet) {
-	if c.socket == nil {
-		return
-	}
-	to := netip.AddrPortFrom(p.To, uint16(c.heartbeatPort()))
-	c.socket.Send(p.Data, to, c.heartbeatInterval()/2)
-}
-
 func (c *Coordinator) receiveHeartbeat(packet []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if err := c.dispatchHeartbeat(packet); err != nil {
+	if err := c.heartbeats.dispatch(packet, c.subnets.all, c.config); err != nil {
 		c.options.Metrics.dropped.WithLabelValues(err.Error()).Inc()
 	}
-}
-
-// dispatchHeartbeat passes a packet to the group that knows its sender. It returns the reason for
-// which the packet was dropped, if any.
-func (c *Coordinator) dispatchHeartbeat(packet []byte) error {
-	for _, s := range c.subnets {
-		reply, err := s.group.Receive(packet)
-		if reply != nil {
-			c.sendHeartbeat(*reply)
-		}
-		if !errors.Is(err, membership.ErrUnknownSender) {
-			return err
-		}
-	}
-	return membership.ErrUnknownSender
 }

@@ -1,12 +1,22 @@
 package announce
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
+	"sync/atomic"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// macLength is the length of an Ethernet address in bytes.
-const macLength = 6
+const (
+	// macLength is the length of an Ethernet address in bytes.
+	macLength = 6
+	// maxListedLinks limits the length of a message.
+	maxListedLinks = 5
+)
 
 // family is an IP version.
 type family int
@@ -82,4 +92,107 @@ func firstLinkOn(links []link, f family, interfaces ...string) *link {
 		}
 	}
 	return nil
+}
+
+// hostLinks owns the list of the host's links, and chooses the link for each route.
+// Coordinator.mu guards all fields except changed.
+type hostLinks struct {
+	// changed is true if the next refresh must list the links. The host sets it from another goroutine.
+	changed atomic.Bool
+
+	// all are the subnets of the host, and layer2 are those on the ProxyPool's interfaces.
+	all, layer2 []link
+	// interfaces is spec.interfaces of the ProxyPool.
+	interfaces []string
+	// err is the last error from listing the links.
+	err error
+}
+
+// refresh lists the links if they may have changed. It reports whether it listed them successfully,
+// and whether the list differs from the previous one. The caller must then call restrictTo.
+func (h *hostLinks) refresh(list func() ([]link, error)) (listed, differs bool) {
+	if !h.changed.Swap(false) {
+		return false, false
+	}
+
+	links, err := list()
+	h.err = err
+	if err != nil {
+		h.changed.Store(true) // Retry in the next call.
+		return false, false
+	}
+
+	differs = !slices.Equal(links, h.all)
+	h.all = links
+	return true, differs
+}
+
+// restrictTo limits layer 2 announcements to the named interfaces. Without names, all are allowed.
+func (h *hostLinks) restrictTo(interfaces []string) {
+	h.interfaces = interfaces
+	h.layer2 = allowedLinks(h.all, interfaces)
+}
+
+// linkFor returns the link on which a route is announced and relayed, or nil.
+func (h *hostLinks) linkFor(r Route, bgpInterface string) *link {
+	if r.Mode != lb.AnnounceLayer2 {
+		return firstLinkOn(h.all, familyOf(r.Address), bgpInterface)
+	}
+	if l := linkContaining(h.layer2, r.Address); l != nil {
+		return l
+	}
+	return h.fallback(familyOf(r.Address))
+}
+
+// fallback returns the link for layer 2 addresses outside of the host's subnets, or nil.
+func (h *hostLinks) fallback(f family) *link {
+	return firstLinkOn(h.layer2, f, h.interfaces...)
+}
+
+// current returns the present state of a link. It returns nil if the link is gone, or if neither
+// layer 2 nor BGP may use it.
+func (h *hostLinks) current(previous link, bgpInterface string) *link {
+	i := slices.IndexFunc(h.all, previous.equalIgnoringCarrier)
+	if i < 0 {
+		return nil
+	}
+
+	l := &h.all[i]
+	if slices.Contains(h.layer2, *l) || l.name == bgpInterface {
+		return l
+	}
+	return nil
+}
+
+// describeLayer2 names the links for layer 2 announcements, for use in a message.
+func (h *hostLinks) describeLayer2() string {
+	var descriptions []string
+	for _, l := range h.layer2[:min(len(h.layer2), maxListedLinks)] {
+		descriptions = append(descriptions, fmt.Sprintf("%s on %s", l.prefix(), l.name))
+	}
+	list := strings.Join(descriptions, ", ")
+
+	if names := h.interfaces; len(names) > 0 {
+		if list == "" {
+			list = "none exists or has an address"
+		}
+		return fmt.Sprintf("the ProxyPool's interfaces %v (%s)", names, list)
+	}
+	if list == "" {
+		list = "no usable interface"
+	}
+	return fmt.Sprintf("this host (%s)", list)
+}
+
+// describe returns the first address of each interface in each of its subnets. An administrator may have
+// added further ones for load balancers.
+func (h *hostLinks) describe() []v1alpha1.HostLink {
+	var links []v1alpha1.HostLink
+	for i, l := range h.all {
+		sameSubnet := func(earlier link) bool { return earlier.index == l.index && earlier.prefix() == l.prefix() }
+		if len(links) < v1alpha1.MaxHostLinks && !slices.ContainsFunc(h.all[:i], sameSubnet) {
+			links = append(links, v1alpha1.HostLink{Address: l.address.String(), MAC: l.mac})
+		}
+	}
+	return links
 }

@@ -55,7 +55,7 @@ func (m *Metrics) observe(status *Status) {
 
 	m.announcers.Reset()
 	for _, s := range status.Subnets {
-		address, _ := netip.ParsePrefix(s.Address) // describeSubnets formatted it.
+		address, _ := netip.ParsePrefix(s.Address) // subnetSet.describe formatted it.
 		m.announcers.WithLabelValues(address.Masked().String()).Set(float64(len(s.Announcers)))
 	}
 

@@ -2,9 +2,11 @@ package announce
 
 import (
 	"context"
+	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
@@ -20,11 +22,29 @@ type pathTest struct {
 	port netip.AddrPort
 }
 
+// pathTests owns the path tests that are under way, both those that this proxy has requested and those
+// that it runs for its peers.
 type pathTests struct {
+	// mu is Coordinator.mu, because a test also uses the peer's membership.Group. It guards the maps.
+	mu sync.Locker
+	// handshakes has the contract of host.Handshakes.
+	handshakes func(l link, mac string, to netip.AddrPort) (answered int, err error)
+	log        *slog.Logger
+
 	// awaited receives the results of this proxy's requests.
 	awaited map[pathTest]chan int
 	// serving counts the tests that run for each peer.
 	serving map[string]int
+}
+
+func newPathTests(mu sync.Locker, handshakes func(link, string, netip.AddrPort) (int, error), log *slog.Logger) *pathTests {
+	return &pathTests{
+		mu:         mu,
+		handshakes: handshakes,
+		log:        log,
+		awaited:    map[pathTest]chan int{},
+		serving:    map[string]int{},
+	}
 }
 
 // tester is a peer that can take part in a path test.
@@ -44,8 +64,8 @@ func (c *Coordinator) testersFor(a netip.Addr) []tester {
 	}
 
 	var testers []tester
-	for _, s := range c.subnets {
-		if !s.isUsable() || s.family() != familyOf(a) || !c.hasRouteOn(s, a) {
+	for _, s := range c.subnets.all {
+		if !s.isUsable() || s.family() != familyOf(a) || !c.routes.hasRouteOn(s, a) {
 			continue
 		}
 		for _, p := range s.group.PathTesters(a) {
@@ -62,25 +82,35 @@ func (c *Coordinator) TestPath(ctx context.Context, port netip.AddrPort, canTest
 	if len(testers) == 0 {
 		return monitor.PathResult{}, false
 	}
+
 	peer := testers[rand.N(len(testers))]
+	interval := func() time.Duration { return c.config.heartbeatInterval() }
+	return c.pathTests.run(ctx, peer, port, canTest, interval)
+}
+
+// run asks a peer to connect through this proxy, and connects through the peer in the meantime. The
+// caller must not hold mu. run holds it while it calls heartbeatInterval.
+func (t *pathTests) run(
+	ctx context.Context, peer tester, port netip.AddrPort, canTest func(netip.Prefix) bool, heartbeatInterval func() time.Duration,
+) (monitor.PathResult, bool) {
 	test := pathTest{peer: peer.name, port: port}
 	answer := make(chan int, 1)
 
-	c.mu.Lock()
-	c.pathTests.awaited[test] = answer
+	t.mu.Lock()
+	t.awaited[test] = answer
 	peer.group.SendPathMessage(peer.name, membership.PathMessage{Address: port.Addr().As16(), Port: port.Port()})
-	timeout := time.After(handshake.Timeout + pathResultTicks*c.heartbeatInterval())
+	timeout := time.After(handshake.Timeout + pathResultTicks*heartbeatInterval())
 	peerDrains := peer.group.IsDraining(peer.name)
-	c.mu.Unlock()
+	t.mu.Unlock()
 	defer func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.pathTests.awaited, test)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.awaited, test)
 	}()
 
 	var result monitor.PathResult
 	if !peerDrains && canTest(peer.link.address) {
-		result.Peer, _ = c.connectThrough(peer.link, peer.mac, port)
+		result.Peer, _ = t.connectThrough(peer.link, peer.mac, port)
 	}
 	select {
 	case result.Own = <-answer:
@@ -91,37 +121,38 @@ func (c *Coordinator) TestPath(ctx context.Context, port netip.AddrPort, canTest
 	return monitor.PathResult{}, false
 }
 
-func (c *Coordinator) connectThrough(l link, mac string, port netip.AddrPort) (answered int, ok bool) {
-	answered, err := c.host.Handshakes(l, mac, port)
+func (t *pathTests) connectThrough(l link, mac string, port netip.AddrPort) (answered int, ok bool) {
+	answered, err := t.handshakes(l, mac, port)
 	if err != nil {
-		c.log.Debug("failed to run a path test", "port", port, "err", err)
+		t.log.Debug("failed to run a path test", "port", port, "err", err)
 	}
 	return answered, err == nil
 }
 
-// handlePathMessages starts the tests that the peers on a subnet request, and delivers their results.
-func (c *Coordinator) handlePathMessages(s *subnet) {
+// handleMessages starts the tests that the peers on a subnet request, and delivers their results.
+// The caller must hold mu.
+func (t *pathTests) handleMessages(s *subnet, hasPort func(netip.AddrPort) bool) {
 	s.group.ReceivePathMessages(func(peer string, m membership.PathMessage) {
 		port := m.Destination()
 		switch {
 		case m.IsResult:
 			select {
-			case c.pathTests.awaited[pathTest{peer: peer, port: port}] <- int(m.Answered):
+			case t.awaited[pathTest{peer: peer, port: port}] <- int(m.Answered):
 			default:
 			}
-		case c.pathTests.serving[peer] < monitor.MaxPathTests && c.options.Fitness.HasPort(port):
-			c.pathTests.serving[peer]++
-			go c.servePathTest(tester{name: peer, mac: s.peerHosts[peer].MAC, link: s.link, group: s.group}, m)
+		case t.serving[peer] < monitor.MaxPathTests && hasPort(port):
+			t.serving[peer]++
+			go t.serve(tester{name: peer, mac: s.peerHosts[peer].MAC, link: s.link, group: s.group}, m)
 		}
 	})
 }
 
-func (c *Coordinator) servePathTest(peer tester, m membership.PathMessage) {
-	answered, ok := c.connectThrough(peer.link, peer.mac, m.Destination())
+func (t *pathTests) serve(peer tester, m membership.PathMessage) {
+	answered, ok := t.connectThrough(peer.link, peer.mac, m.Destination())
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.pathTests.serving[peer.name]--
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.serving[peer.name]--
 	if ok {
 		m.IsResult = true
 		m.Answered = uint8(answered)

@@ -1,6 +1,7 @@
 package announce
 
 import (
+	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
@@ -62,30 +63,75 @@ func (p *probe) recordForeignHost(mac string) {
 	p.unanswered = 0
 }
 
-// handleClaim handles an ARP or NDP packet in which another host says that it has address a.
-func (c *Coordinator) handleClaim(s *subnet, a netip.Addr, mac string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// duplicateDetector owns the search for foreign hosts that answer for layer 2 addresses. It is the
+// only writer of route.probe. Coordinator.mu guards it.
+type duplicateDetector struct {
+	log *slog.Logger
+	// onChange is called when a duplicate appears or disappears.
+	onChange func()
 
-	s.group.HostAnswered(a)
-	r := c.routes[Route{Address: a, Mode: lb.AnnounceLayer2}]
-	if r == nil || r.subnet != s {
-		return
+	// probing holds the layer 2 routes whose address is not known to be unique.
+	probing map[*route]bool
+	// unserved holds the allocated addresses whose traffic cannot have reached this host yet.
+	unserved sets.Set[netip.Addr]
+	// lastRecheck is when probeAnnounced last sent probes.
+	lastRecheck time.Time
+}
+
+func newDuplicateDetector(log *slog.Logger, onChange func()) *duplicateDetector {
+	return &duplicateDetector{
+		log:      log,
+		onChange: onChange,
+		probing:  map[*route]bool{},
+		unserved: sets.New[netip.Addr](),
 	}
+}
 
-	if s.isPeerAnnouncement(a, mac) {
-		// The peer has probed the address already, unless its kernel answers for one that was just added.
-		peerHasProbed := !r.kernelWouldAnswer() || !c.unserved.Has(a)
-		// It may also be the host that seemed foreign, if the hub had not listed it yet.
-		if r.probe.foreignMAC == mac || peerHasProbed && !r.probe.foundDuplicate() {
-			c.markUnique(r)
+// markUnserved records that this host has never served an address, unless one of the address's
+// routes has already passed its probes.
+func (d *duplicateDetector) markUnserved(a netip.Addr, routes []*route) {
+	if !slices.ContainsFunc(routes, func(r *route) bool { return r.probe.allowsAnnouncement() }) {
+		d.unserved.Insert(a)
+	}
+}
+
+// forgetUnserved undoes markUnserved.
+func (d *duplicateDetector) forgetUnserved(a netip.Addr) { d.unserved.Delete(a) }
+
+// recordFrontends counts the addresses that do not use layer 2 as served, because routers can send
+// their traffic at once.
+func (d *duplicateDetector) recordFrontends(changes []lb.FrontendChange) {
+	for _, change := range changes {
+		if change.New != nil && change.New.Announce != lb.AnnounceLayer2 {
+			d.forgetUnserved(change.ID.Address)
 		}
-		return
+	}
+}
+
+// restart discards the results for a route whose subnet has changed, and probes it on the new one.
+func (d *duplicateDetector) restart(r *route) {
+	r.probe = probe{}
+	if r.subnet != nil && r.Mode == lb.AnnounceLayer2 {
+		d.probing[r] = true
+	} else {
+		delete(d.probing, r)
+	}
+}
+
+// recordClaim records that the host at mac says that it has the address of a route. It returns true
+// if that shows the address to be unique. The caller must then call markUnique.
+func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isUnique bool) {
+	if r.subnet.isPeerAnnouncement(r.Address, mac) {
+		// The peer has probed the address already, unless its kernel answers for one that was just added.
+		peerHasProbed := !r.kernelWouldAnswer() || !d.unserved.Has(r.Address)
+		// It may also be the host that seemed foreign, if the hub had not listed it yet.
+		return r.probe.foreignMAC == mac || peerHasProbed && !r.probe.foundDuplicate()
 	}
 
-	if !slices.ContainsFunc(c.config.Peers, func(p Peer) bool { return p.answersAsProxy(a, mac) }) {
-		c.markDuplicate(r, mac)
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.answersAsProxy(r.Address, mac) }) {
+		d.markDuplicate(r, mac)
 	}
+	return false
 }
 
 // answersAsProxy reports whether mac belongs to any interface of the peer, and a to none. This recognizes a
@@ -100,14 +146,14 @@ func (p Peer) answersAsProxy(a netip.Addr, mac string) bool {
 }
 
 // markDuplicate records that the host at mac has the address.
-func (c *Coordinator) markDuplicate(r *route, mac string) {
+func (d *duplicateDetector) markDuplicate(r *route, mac string) {
 	if !r.probe.foundDuplicate() {
-		c.log.Warn("another host answers for a load balancer address",
+		d.log.Warn("another host answers for a load balancer address",
 			"address", r.Address.String(), "mac", mac, "interface", r.subnet.name)
-		c.statusOutdated = true
+		d.onChange()
 	}
 	r.probe.recordForeignHost(mac)
-	c.probing[r] = true
+	d.probing[r] = true
 }
 
 // isPeerAnnouncement reports whether mac belongs to a peer, and a is not that peer's own address.
@@ -120,11 +166,12 @@ func (s *subnet) isPeerAnnouncement(a netip.Addr, mac string) bool {
 	return false
 }
 
-// probeNewForDuplicates asks whether another host has a new address. It repeats the question for
-// duplicates only when maintenance is due, until the other host is gone.
-func (c *Coordinator) probeNewForDuplicates(maintenanceDue bool) {
+// probeNew asks whether another host has a new address. It repeats the question for
+// duplicates only when maintenance is due, until the other host is gone. It calls onUnique for each
+// route whose probes went unanswered, and onUnique must call markUnique.
+func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route)) {
 	budget := probesPerTick
-	for r := range c.probing {
+	for r := range d.probing {
 		if budget == 0 {
 			return
 		}
@@ -134,12 +181,12 @@ func (c *Coordinator) probeNewForDuplicates(maintenanceDue bool) {
 		if r.probe.foundDuplicate() && !maintenanceDue {
 			continue
 		}
-		if r.Address == r.subnet.address.Addr() && c.unserved.Has(r.Address) {
-			c.markDuplicate(r, r.subnet.mac) // A host does not answer its own probes.
+		if r.Address == r.subnet.address.Addr() && d.unserved.Has(r.Address) {
+			d.markDuplicate(r, r.subnet.mac) // A host does not answer its own probes.
 			continue
 		}
 		if r.probe.unanswered >= probeCount {
-			c.markUnique(r)
+			onUnique(r)
 			continue
 		}
 
@@ -152,16 +199,16 @@ func (c *Coordinator) probeNewForDuplicates(maintenanceDue bool) {
 	}
 }
 
-// probeAnnouncedForDuplicates looks for hosts that started answering for an address after this proxy did. Their
+// probeAnnounced looks for hosts that started answering for an address after this proxy did. Their
 // replies go only to the client, so the proxy has to ask.
-func (c *Coordinator) probeAnnouncedForDuplicates() {
-	if time.Since(c.lastRecheck) < recheckInterval {
+func (d *duplicateDetector) probeAnnounced(routes map[Route]*route) {
+	if time.Since(d.lastRecheck) < recheckInterval {
 		return
 	}
-	c.lastRecheck = time.Now()
+	d.lastRecheck = time.Now()
 
 	budget := recheckCount
-	for _, r := range c.routes { // The order is random, so every address gets its turn.
+	for _, r := range routes { // The order is random, so every address gets its turn.
 		if budget == 0 {
 			return
 		}
@@ -172,47 +219,23 @@ func (c *Coordinator) probeAnnouncedForDuplicates() {
 	}
 }
 
-// markUnique records that no foreign host has the address, and announces it if that is due.
-func (c *Coordinator) markUnique(r *route) {
-	if r.probe.state == contested {
-		c.withdraw(r) // Announce it again, to take back the neighbors that learned the other host.
-	}
-
+// markUnique records that no foreign host has the address.
+func (d *duplicateDetector) markUnique(r *route) {
 	if r.probe.foundDuplicate() {
-		c.statusOutdated = true
+		d.onChange()
 	}
 
 	r.probe = probe{state: unique}
-	c.unserved.Delete(r.Address)
-	delete(c.probing, r)
-	c.decide(r)
-}
-
-// Allocated records that this host has never served an address. Only such an address can become foreign,
-// because anyone on the subnet can forge a later conflict.
-func (c *Coordinator) Allocated(a netip.Addr) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if !slices.ContainsFunc(c.routesOf(a), func(r *route) bool { return r.probe.allowsAnnouncement() }) {
-		c.unserved.Insert(a)
-	}
-}
-
-// Freed undoes Allocated.
-func (c *Coordinator) Freed(a netip.Addr) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.unserved.Delete(a)
+	d.forgetUnserved(r.Address)
+	delete(d.probing, r)
 }
 
 // describeForeign adds the foreign addresses to a status.
-func (c *Coordinator) describeForeign(status *Status) {
+func (d *duplicateDetector) describeForeign(status *Status) {
 	status.Foreign = sets.New[netip.Addr]()
 	var list []string
-	for r := range c.probing {
-		if r.probe.state == taken && c.unserved.Has(r.Address) {
+	for r := range d.probing {
+		if r.probe.state == taken && d.unserved.Has(r.Address) {
 			status.Foreign.Insert(r.Address)
 			list = append(list, r.Address.String())
 		}

@@ -3,11 +3,14 @@ package announce
 import (
 	"encoding/base64"
 	"errors"
+	"log/slog"
 	"reflect"
 	"testing"
 	"testing/synctest"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/util/wake"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
@@ -139,4 +142,20 @@ func TestMalformedHeartbeatIsCounted(t *testing.T) {
 			t.Errorf("%v packets were counted, want 1", got)
 		}
 	})
+}
+
+func TestStatusPublisherSignalsOnlyChanges(t *testing.T) {
+	p := newStatusPublisher(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()))
+
+	for i, step := range []struct{ drained, wantSignal bool }{{false, true}, {false, false}, {true, true}} {
+		p.invalidate()
+		p.publish(&Status{Drained: step.drained})
+
+		if got := wake.Pending(p.changed); got != step.wantSignal {
+			t.Errorf("step %d: got signal %t, want %t", i, got, step.wantSignal)
+		}
+		if p.outdated || p.latest.Load().Drained != step.drained {
+			t.Errorf("step %d: the status is outdated", i)
+		}
+	}
 }

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
-	"k8s.io/utils/ptr"
 )
 
 // subnet is a link on which this proxy announces addresses or relays packets.
@@ -52,95 +50,20 @@ func (s *subnet) close() {
 	s.ring.Close()
 }
 
-// ensureSubnet returns the subnet of a link, and opens it if needed.
-func (c *Coordinator) ensureSubnet(l link) *subnet {
-	for _, s := range c.subnets {
-		if s.prefix() == l.prefix() {
-			return s
-		}
-	}
-
-	s := &subnet{link: l, ring: c.host.NewRing(l), assessment: &membership.Assessment{}}
-	c.subnets = append(c.subnets, s)
-	c.openResponder(s)
-	c.joinGroup(s)
-	c.log.Info("announcing on a subnet", "interface", s.name, "subnet", s.prefix().String())
-	return s
-}
-
-// reconfigureSubnet applies a change of the configuration or of the host's links to a subnet.
-func (c *Coordinator) reconfigureSubnet(s *subnet) {
-	current := c.currentLink(s)
-	switch {
-	case current == nil:
-		c.closeSubnet(s)
-	case current.up != s.up:
-		s.up = current.up
-		c.log.Info("interface changed its state", "interface", s.name, "up", s.up)
-		c.joinGroup(s)
-	default:
-		c.configurePeers(s)
-	}
-}
-
-// currentLink returns the present state of a subnet's link. It returns nil if the link is gone, or
-// if neither layer 2 nor BGP may use it.
-func (c *Coordinator) currentLink(s *subnet) *link {
-	i := slices.IndexFunc(c.links, s.equalIgnoringCarrier)
-	if i < 0 {
-		return nil
-	}
-
-	l := &c.links[i]
-	if slices.Contains(c.layer2Links, *l) || l.name == c.bgp.interfaceName {
-		return l
-	}
-	return nil
-}
-
-func (c *Coordinator) closeSubnet(s *subnet) {
-	for _, r := range c.routes {
-		if r.subnet == s {
-			c.move(r, nil)
-		}
-	}
-	s.close()
-	c.subnets = slices.DeleteFunc(c.subnets, func(other *subnet) bool { return other == s })
-}
-
-func (c *Coordinator) openResponder(s *subnet) {
-	claimed := func(a netip.Addr, mac net.HardwareAddr) { c.handleClaim(s, a, mac.String()) }
-	s.responder, s.responderErr = c.host.OpenResponder(s.link, claimed)
-}
-
-func (c *Coordinator) restrictARP(s *subnet) {
+func (s *subnet) restrictARP(h host) {
 	if s.arpRestricted {
 		return
 	}
-	s.restrictErr = c.host.RestrictARP(s.link)
+	s.restrictErr = h.RestrictARP(s.link)
 	s.arpRestricted = s.restrictErr == nil
 }
 
-// joinGroup starts the subnet's membership afresh.
-func (c *Coordinator) joinGroup(s *subnet) {
-	c.checkDefaultRoute(s)
-	s.group = membership.NewGroup(membership.Options{
-		Name:    c.options.Name,
-		Key:     c.key,
-		Subnet:  s.prefix(),
-		Relay:   func(others []membership.Peer) bool { return c.syncRing(s, others) },
-		Confirm: c.options.Fitness.Confirm,
-		TestAll: c.options.Fitness.TestAll,
-	})
-	c.configurePeers(s)
-}
-
-// configurePeers tells a subnet's group which proxies of the pool are on that subnet.
-func (c *Coordinator) configurePeers(s *subnet) {
+// configurePeers tells the subnet's group which proxies of the pool are on that subnet.
+func (s *subnet) configurePeers(ownName string, config *Config) {
 	var peers []membership.Peer
 	incomplete := false
 	s.peerHosts = map[string]relay.Hop{}
-	for _, p := range c.config.Peers {
+	for _, p := range config.Peers {
 		address, mac, found := p.addressesOn(s.prefix())
 		if !found {
 			if !p.Fenced {
@@ -158,8 +81,8 @@ func (c *Coordinator) configurePeers(s *subnet) {
 		})
 	}
 
-	c.markContested(s, peers)
-	s.group.Configure(c.heartbeatInterval(), peers, incomplete)
+	s.markContested(ownName, peers)
+	s.group.Configure(config.heartbeatInterval(), peers, incomplete)
 }
 
 // addressesOn returns the first valid IP and hardware address that the peer reports for a subnet.
@@ -177,21 +100,16 @@ func (p Peer) addressesOn(prefix netip.Prefix) (address netip.Addr, mac string, 
 	return netip.Addr{}, "", false
 }
 
-func (c *Coordinator) relayEnabled() bool { return ptr.Deref(c.config.Pool.Relay, true) }
-
-// needsRelayTables is also true during a drain, because the tables count the traffic that still arrives.
-func (c *Coordinator) needsRelayTables() bool { return c.relayEnabled() || c.config.Draining }
-
 // syncRing implements membership.Options.Relay.
-func (c *Coordinator) syncRing(s *subnet, others []membership.Peer) (relaying bool) {
-	if !c.needsRelayTables() || c.departure == leavingPool {
+func (s *subnet) syncRing(others []membership.Peer, config *Config, how departure) (relaying bool) {
+	if !config.needsRelayTables() || how == leavingPool {
 		s.ringErr = nil
 		s.ring.Close()
 		return false
 	}
 
-	settings := relay.Settings{CountArrivals: c.config.Draining}
-	if !c.relayEnabled() {
+	settings := relay.Settings{CountArrivals: config.Draining}
+	if !config.relayEnabled() {
 		s.ringErr = s.ring.Sync(settings)
 		return false
 	}
@@ -200,27 +118,74 @@ func (c *Coordinator) syncRing(s *subnet, others []membership.Peer) (relaying bo
 		settings.Hops = append(settings.Hops, s.peerHosts[p.Name])
 	}
 	if s.group.RingIsIncomplete() {
-		settings.ResetDelay = membership.RejoinTicks * c.heartbeatInterval()
+		settings.ResetDelay = membership.RejoinTicks * config.heartbeatInterval()
 	}
 	s.ringErr = s.ring.Sync(settings)
 	return s.ringErr == nil
 }
 
-// pruneRings deletes the relay tables that earlier processes or settings left behind.
-func (c *Coordinator) pruneRings() {
-	if c.ringsPruned {
-		return
+// ensureSubnet returns the subnet of a link, and opens it if needed.
+func (c *Coordinator) ensureSubnet(l link) *subnet {
+	if s := c.subnets.find(l.prefix()); s != nil {
+		return s
 	}
-	c.ringsPruned = true
 
-	// A proxy that leaves the pool needs its tables until the peers have taken it out of their rings.
-	var keep []netip.Prefix
-	if c.needsRelayTables() || c.departure == leavingPool {
-		for _, s := range c.subnets {
-			keep = append(keep, s.prefix())
+	s := &subnet{link: l, ring: c.host.NewRing(l), assessment: &membership.Assessment{}}
+	c.subnets.add(s)
+	c.openResponder(s)
+	c.joinGroup(s)
+	c.log.Info("announcing on a subnet", "interface", s.name, "subnet", s.prefix().String())
+	return s
+}
+
+// reconfigureSubnet applies a change of the configuration or of the host's links to a subnet.
+func (c *Coordinator) reconfigureSubnet(s *subnet) {
+	current := c.links.current(s.link, c.bgp.plan.interfaceName)
+	switch {
+	case current == nil:
+		c.closeSubnet(s)
+	case current.up != s.up:
+		s.up = current.up
+		c.log.Info("interface changed its state", "interface", s.name, "up", s.up)
+		c.joinGroup(s)
+	default:
+		s.configurePeers(c.options.Name, c.config)
+	}
+}
+
+func (c *Coordinator) closeSubnet(s *subnet) {
+	for _, r := range c.routes.all {
+		if r.subnet == s {
+			c.move(r, nil)
 		}
 	}
-	if err := c.host.DeleteRelayTablesExcept(keep...); err != nil {
+	c.subnets.close(s)
+}
+
+func (c *Coordinator) openResponder(s *subnet) {
+	claimed := func(a netip.Addr, mac net.HardwareAddr) { c.handleClaim(s, a, mac.String()) }
+	s.responder, s.responderErr = c.host.OpenResponder(s.link, claimed)
+}
+
+// joinGroup starts the subnet's membership afresh.
+func (c *Coordinator) joinGroup(s *subnet) {
+	s.checkDefaultRoute(c.host)
+	s.group = membership.NewGroup(membership.Options{
+		Name:    c.options.Name,
+		Key:     c.key,
+		Subnet:  s.prefix(),
+		Relay:   func(others []membership.Peer) bool { return s.syncRing(others, c.config, c.departure) },
+		Confirm: c.options.Fitness.Confirm,
+		TestAll: c.options.Fitness.TestAll,
+	})
+	s.configurePeers(c.options.Name, c.config)
+}
+
+// pruneRings deletes the relay tables that this proxy no longer needs.
+func (c *Coordinator) pruneRings() {
+	// A proxy that leaves the pool needs its tables until the peers have taken it out of their rings.
+	keepOwn := c.config.needsRelayTables() || c.departure == leavingPool
+	if err := c.subnets.pruneRings(keepOwn, c.host.DeleteRelayTablesExcept); err != nil {
 		c.log.Warn("failed to delete unused relay tables", "err", err)
 	}
 }

@@ -1,0 +1,33 @@
+package announce
+
+import (
+	"log/slog"
+	"net/netip"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+)
+
+func TestPathTestsForgetUnansweredRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		handshakes := func(link, string, netip.AddrPort) (int, error) { return 1, nil }
+		tests := newPathTests(new(sync.Mutex), handshakes, slog.New(slog.DiscardHandler))
+		peer := tester{name: "b", group: membership.NewGroup(membership.Options{})}
+		canTest := func(netip.Prefix) bool { return true }
+		interval := func() time.Duration { return time.Second }
+		started := time.Now()
+
+		_, tested := tests.run(t.Context(), peer, netip.AddrPortFrom(address4, 80), canTest, interval)
+
+		if tested || len(tests.awaited) > 0 {
+			t.Errorf("got tested %t and %d awaited results, want false and 0", tested, len(tests.awaited))
+		}
+		if got, want := time.Since(started), handshake.Timeout+pathResultTicks*time.Second; got != want {
+			t.Errorf("waited for %s, want %s", got, want)
+		}
+	})
+}

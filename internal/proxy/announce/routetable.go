@@ -1,0 +1,244 @@
+package announce
+
+import (
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// route is the state of one Route.
+type route struct {
+	Route
+	// frontends counts the frontends that use the route. Without any, the route remains only until
+	// their connections close.
+	frontends int
+	// assigned counts the frontends that add the address to the host.
+	assigned int
+	// subnet is where the route is announced and relayed. It is nil if there is none.
+	subnet *subnet
+	// protocol is set while this proxy announces the route.
+	protocol Protocol
+	// probe is used only in layer 2 mode.
+	probe probe
+}
+
+// hash is the route's part of the digest that proxies compare. The modes differ in length.
+func (r *route) hash() uint64 { return lb.ClientHash(r.Address) + uint64(len(r.Mode)) }
+
+// kernelWouldAnswer reports whether a proxy's host answers ARP requests for the address until restrictARP.
+func (r *route) kernelWouldAnswer() bool {
+	return r.Mode == lb.AnnounceLayer2 && r.Address.Is4() && r.assigned > 0
+}
+
+// routeTable owns the routes. It counts their frontends, and records which protocol announces each.
+// The Coordinator decides what to announce. Coordinator.mu guards the table and its routes.
+type routeTable struct {
+	log     *slog.Logger
+	metrics *Metrics
+	// onChange is called after a route was announced or withdrawn.
+	onChange func()
+
+	all map[Route]*route
+	// retired holds the routes without frontends.
+	retired map[*route]bool
+	// digest identifies the routes that have frontends.
+	digest uint64
+	// directFrontends counts the announced frontends with lb.ForwardDirect.
+	directFrontends int
+	// failed lists the addresses without a working frontend, in order.
+	failed []netip.Addr
+	// announceErr is the last error from announcing a route.
+	announceErr error
+}
+
+func newRouteTable(log *slog.Logger, metrics *Metrics, onChange func()) *routeTable {
+	return &routeTable{
+		log:      log,
+		metrics:  metrics,
+		onChange: onChange,
+		all:      map[Route]*route{},
+		retired:  map[*route]bool{},
+	}
+}
+
+// countFrontends updates the routes of the changed frontends, and returns those routes.
+func (t *routeTable) countFrontends(changes []lb.FrontendChange) []*route {
+	var touched []*route
+	for _, change := range changes {
+		if isAnnounced(change.New) {
+			r := t.addFrontend(change.New)
+			touched = append(touched, r)
+		}
+		if isAnnounced(change.Old) {
+			r := t.removeFrontend(change.Old)
+			touched = append(touched, r)
+		}
+	}
+	return touched
+}
+
+func isAnnounced(f *lb.Frontend) bool { return f != nil && f.Announce != "" }
+
+func (t *routeTable) addFrontend(f *lb.Frontend) *route {
+	r := t.ensureRoute(f)
+	r.frontends++
+	if f.AssignAddress {
+		r.assigned++
+	}
+	if f.Forwarding == lb.ForwardDirect {
+		t.directFrontends++
+	}
+
+	if r.frontends == 1 {
+		t.digest ^= r.hash()
+		delete(t.retired, r)
+	}
+	return r
+}
+
+func (t *routeTable) removeFrontend(f *lb.Frontend) *route {
+	r := t.ensureRoute(f)
+	r.frontends--
+	if f.AssignAddress {
+		r.assigned--
+	}
+	if f.Forwarding == lb.ForwardDirect {
+		t.directFrontends--
+	}
+
+	if r.frontends == 0 {
+		t.digest ^= r.hash()
+		t.retired[r] = true
+	}
+	return r
+}
+
+func (t *routeTable) ensureRoute(f *lb.Frontend) *route {
+	key := Route{Address: f.ID.Address, Mode: f.Announce}
+	if t.all[key] == nil {
+		t.all[key] = &route{Route: key}
+	}
+	return t.all[key]
+}
+
+// routesOf returns the routes of an address, at most one for each mode.
+func (t *routeTable) routesOf(a netip.Addr) []*route {
+	var routes []*route
+	for _, mode := range []lb.AnnounceMode{lb.AnnounceLayer2, lb.AnnounceBGP} {
+		if r := t.all[Route{Address: a, Mode: mode}]; r != nil {
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+func (t *routeTable) hasRouteOn(s *subnet, a netip.Addr) bool {
+	return slices.ContainsFunc(t.routesOf(a), func(r *route) bool { return r.subnet == s })
+}
+
+// updateFailed finds the addresses all of whose frontends the data plane rejected, and reports
+// whether they changed.
+func (t *routeTable) updateFailed(problems []lb.Problem) (changed bool) {
+	rejectedByAddress := map[netip.Addr]int{}
+	for _, p := range problems {
+		rejectedByAddress[p.Object.Address]++
+	}
+
+	var failed []netip.Addr
+	for a, rejected := range rejectedByAddress {
+		frontends := 0
+		for _, r := range t.routesOf(a) {
+			frontends += r.frontends
+		}
+		if frontends > 0 && rejected >= frontends {
+			failed = append(failed, a)
+		}
+	}
+	slices.SortFunc(failed, netip.Addr.Compare)
+
+	changed = !slices.Equal(failed, t.failed)
+	t.failed = failed
+	return changed
+}
+
+// closed returns the retired routes that have no open connection. closing is Dataplane.Closing.
+func (t *routeTable) closed(closing map[lb.FrontendID]int64) []*route {
+	if len(t.retired) == 0 {
+		return nil
+	}
+
+	hasConnections := map[netip.Addr]bool{}
+	for id := range closing {
+		hasConnections[id.Address] = true
+	}
+
+	var closed []*route
+	for r := range t.retired {
+		if !hasConnections[r.Address] {
+			closed = append(closed, r)
+		}
+	}
+	return closed
+}
+
+// remove forgets a retired route. The caller must withdraw it.
+func (t *routeTable) remove(r *route) {
+	delete(t.retired, r)
+	delete(t.all, r.Route)
+}
+
+func (t *routeTable) announce(r *route, protocol Protocol) {
+	if err := protocol.Announce(r.Address); err != nil {
+		t.announceErr = err
+		return
+	}
+
+	r.protocol = protocol
+	t.onChange()
+	t.metrics.announced.WithLabelValues(r.Address.String(), string(r.Mode)).Set(1)
+}
+
+func (t *routeTable) withdraw(r *route) {
+	if r.protocol == nil {
+		return
+	}
+	if err := r.protocol.Withdraw(r.Address); err != nil {
+		t.log.Warn("failed to withdraw an address", "address", r.Address.String(), "err", err)
+	}
+
+	r.protocol = nil
+	t.onChange()
+	t.metrics.announced.DeleteLabelValues(r.Address.String(), string(r.Mode))
+}
+
+func (t *routeTable) withdrawBGP() {
+	for _, r := range t.all {
+		if r.Mode == lb.AnnounceBGP {
+			t.withdraw(r)
+		}
+	}
+}
+
+// detach makes all routes forget their subnets and protocols, which the caller has closed.
+func (t *routeTable) detach() {
+	for _, r := range t.all {
+		r.subnet = nil
+		r.protocol = nil
+	}
+}
+
+// countAnnounced returns the number of announced routes, and whether any of them has frontends.
+func (t *routeTable) countAnnounced() (announced int32, serving bool) {
+	for _, r := range t.all {
+		if r.protocol == nil {
+			continue
+		}
+		announced++
+		if r.frontends > 0 {
+			serving = true
+		}
+	}
+	return announced, serving
+}
