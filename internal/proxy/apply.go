@@ -10,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/util/backoff"
-	"fairlead.dev/fairlead/internal/util/wake"
 )
 
 const (
@@ -47,98 +46,56 @@ func (e Environment) retryDelay(initial, limit time.Duration, retries int) time.
 	return e.Jitter(backoff.Exponential(initial, limit, retries), 0.75, 1)
 }
 
-// mayApply returns false during the backoff after a failed Apply. A changed Config shortens the
-// backoff.
-func (l *loop) mayApply(base *lb.Config) bool {
-	if l.failures == 0 {
-		return true
-	}
-	if base != l.failed {
-		l.retry.at = wake.Earlier(l.retry.at, l.attempted.Add(minApplyBackoff))
-	}
-	return !time.Now().Before(l.retry.at)
-}
-
-// needsApply reports whether the data planes may differ from base and the current health results.
-func (l *loop) needsApply(base *lb.Config) bool {
-	return base != l.base || l.healthDirty || l.failures > 0 || wake.Due(l.retry.at) || !l.foreign.Equal(l.withheld)
-}
-
 // apply adds the health results to base, applies it to the layer 4 data plane, and requests an HTTP
 // update. It records the outcome in update. On error, the previous Config remains in effect.
 func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update) (lb.Changes, error) {
-	if base != l.base {
-		l.presumeHealth(base)
+	if base != l.layer4.base {
+		l.health.presume(l.layer4.applied, base)
 	}
-	next := *base
-	next.Health = l.currentHealth()
-	update.State.PresumesHealth = len(l.presumedHealth) > 0
-	changes := lb.Diff(l.applied, &next)
+	plan := l.layer4.plan(base, l.health.current())
+	update.State.PresumesHealth = len(l.health.presumed) > 0
 
-	installed, installedChanges := withoutAddresses(&next, l.foreign), changes
-	if installed != &next || l.installed != l.applied {
-		installedChanges = lb.Diff(l.installed, installed)
-	}
-
-	if l.applied == nil || !installedChanges.Empty() || wake.Due(l.retry.at) {
-		rejected, err := l.applyLayer4(ctx, installed, installedChanges)
-		if err != nil {
+	if plan.needsInstall {
+		if err := l.install(ctx, plan, update); err != nil {
 			return lb.Changes{}, err
 		}
-		l.retryRejected(update.State.Rejected, rejected)
-		update.Urgent = update.Urgent || !slices.Equal(update.State.Rejected, rejected)
-		update.State.Rejected = rejected
-		l.trackHTTP(l.installed, installed, installedChanges)
-	}
-	if isStructural(&changes) {
-		l.builder.SetLastGood(&next)
 	}
 
-	update.Urgent = update.Urgent || isStructural(&changes) || l.servedObjectChanged(&next)
+	next, changes := plan.applied, plan.changes
+	if isStructural(&changes) {
+		l.configs.setLastGood(next)
+	}
+	update.Urgent = update.Urgent || isStructural(&changes) || l.pending.servedObjectChanged(next)
 	update.Removal = update.Removal || removesOrModifies(&changes)
 	update.Health = update.Health || len(changes.Health) > 0
 
-	l.base, l.applied = base, &next
-	l.installed, l.withheld = installed, l.foreign
+	l.layer4.commit(plan)
 	if l.o.Applied != nil {
-		l.o.Applied(installed)
+		l.o.Applied(plan.installed)
 	}
-	l.updateFallbacks()
-	l.updateProbes(&next)
-	l.o.Metrics.recordConfig(&next)
+	l.health.updateFallbacks(next, l.configs.fallbacks)
+	l.health.updateProbes(next)
+	l.o.Metrics.recordConfig(next)
 	return changes, nil
 }
 
-// applyLayer4 passes next to the layer 4 data plane, and returns the ports that it rejected.
-func (l *loop) applyLayer4(ctx context.Context, next *lb.Config, changes lb.Changes) ([]lb.Problem, error) {
-	started := time.Now()
-	outcome, err := l.o.Dataplane.Apply(ctx, next, changes)
-	elapsed := time.Since(started)
-	l.o.Metrics.applied(outcome, err, elapsed)
+// install passes a plan to both data planes, and records the rejected layer 4 ports in update.
+func (l *loop) install(ctx context.Context, plan layer4Plan, update *report.Update) error {
+	rejected, err := l.layer4.install(ctx, plan)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	l.failures, l.failed = 0, nil
 	l.observeDirty = true
-	if !l.since.IsZero() {
-		l.o.Metrics.lag(time.Since(l.since))
+	if !l.pending.since.IsZero() {
+		l.o.Metrics.lag(time.Since(l.pending.since))
 	}
-	l.log.Debug("applied configuration", "result", outcome.Result, "reason", outcome.Reason, "listeners", len(next.Listeners), "duration", elapsed)
-	return outcome.Rejected, nil
-}
 
-// retryRejected schedules the next attempt to open the rejected ports.
-func (l *loop) retryRejected(previous, rejected []lb.Problem) {
-	switch {
-	case len(rejected) == 0:
-		l.retry = rejectionRetry{}
-	case !slices.Equal(previous, rejected):
-		logRejections(l.log, rejected)
-		l.retry.restart(l.o.env)
-	case !time.Now().Before(l.retry.at): // This was the scheduled retry.
-		l.retry.backOff(l.o.env)
-	}
+	l.layer4.retryRejected(update.State.Rejected, rejected)
+	update.Urgent = update.Urgent || !slices.Equal(update.State.Rejected, rejected)
+	update.State.Rejected = rejected
+	l.trackHTTP(l.layer4.installed, plan.installed, plan.installedChanges)
+	return nil
 }
 
 func logRejections(log *slog.Logger, rejected []lb.Problem) {
@@ -155,10 +112,7 @@ func logRejections(log *slog.Logger, rejected []lb.Problem) {
 
 // onApplyFailed schedules a retry of base, and reports err.
 func (l *loop) onApplyFailed(base *lb.Config, err error) {
-	l.failed, l.attempted = base, time.Now()
-	l.retry.at = l.attempted.Add(l.o.env.retryDelay(minApplyBackoff, maxApplyBackoff, l.failures))
-	l.failures++
-	l.log.Error("failed to apply configuration", "err", err, "failures", l.failures)
+	l.layer4.retryFailed(base, err)
 	if l.state == nil {
 		return
 	}
@@ -167,15 +121,4 @@ func (l *loop) onApplyFailed(base *lb.Config, err error) {
 	failed.ApplyError = err
 	l.state = &failed
 	l.publish(report.Update{State: l.state, Lazy: true}, lb.Changes{})
-}
-
-func (l *loop) updateProbes(next *lb.Config) {
-	probes, distinct, changed := l.probes.update(next)
-	if !changed {
-		return
-	}
-	l.o.Checker.SetRateLimits(checkRateLimits(next))
-	l.o.Checker.SetProbes(probes)
-	l.prunePresumedHealth(probes)
-	l.o.Metrics.probes(distinct)
 }

@@ -123,7 +123,7 @@ func (p *Proxy) validateDecommission(ctx context.Context, m control.Message) err
 func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, l *loop, listener *control.Listener) {
 	timeout := request.message.Timeout
 	p.o.Logger.Info("decommissioning proxy", "proxy", p.o.Name, "timeout", timeout)
-	l.do(ctx, func() { l.capDrainTimeouts(ctx, timeout) })
+	l.do(ctx, func() { l.layer4.capDrainTimeouts(ctx, timeout) })
 	p.self.Decommission()
 
 	deadline := time.Now().Add(timeout)
@@ -243,20 +243,6 @@ func countClosing(o dataplane.Observation) (n int64) {
 		n += open
 	}
 	return n
-}
-
-// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout.
-func (l *loop) capDrainTimeouts(ctx context.Context, timeout time.Duration) {
-	if l.applied == nil {
-		return
-	}
-	next := capDrainTimeouts(l.applied, timeout)
-	installed := withoutAddresses(next, l.withheld)
-	if _, err := l.o.Dataplane.Apply(ctx, installed, lb.Diff(l.installed, installed)); err != nil {
-		l.log.Warn("failed to shorten drain timeouts; remaining connections will be closed when decommissioning ends", "err", err)
-		return
-	}
-	l.applied, l.installed = next, installed
 }
 
 // capDrainTimeouts returns a copy of p in which no drain timeout exceeds timeout.

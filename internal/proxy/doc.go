@@ -11,6 +11,19 @@
 // for such an update for a short grace period. After that, they acknowledge everything else and list
 // the unconfirmed HTTP changes as exceptions (see httpChanges).
 //
+// The loop decides the order of the steps. Each of its parts owns one kind of state, and none refers
+// back to the loop. Only the loop's goroutine uses them, so they have no locks:
+//
+//	pendingChanges     the changes from the hub that are not applied yet
+//	fenceState         the value of spec.fenced that is in effect
+//	allocationTracker  the allocated addresses, so that the announcer learns which are new
+//	configBuilder      the configurations from the checkpoint and from the hub
+//	healthTracker      the probes, and the health of targets that have not been checked yet
+//	layer4Updater      what the layer 4 data plane serves, and when to retry
+//	httpUpdater        the running update of the HTTP data plane, and when to retry
+//	httpChanges        the changes that the HTTP data plane has not confirmed
+//	publishQueue       the updates that the announcer and the reporter have yet to receive
+//
 // Every change goes through the same order: apply, save to disk, report problems, report as applied.
 // The manager relies on that order when it reuses an address or releases a target.
 //

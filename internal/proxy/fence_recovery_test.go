@@ -127,12 +127,12 @@ func TestFencedProxyDoesNotFreeze(t *testing.T) {
 	}
 	list("10", "one", f.all()...)
 	l.processInbox(watch.SelfState{Known: true})
-	l.fenced = &v1alpha1.Fence{By: "manager"}
+	l.fence.enforced = &v1alpha1.Fence{By: "manager"}
 	list("20", "two")
 	list("20", "two")
 	l.processInbox(watch.SelfState{Known: true})
-	if s := l.store.Frozen(); s != nil || !l.store.InSync() || len(l.builder.Config().Listeners) > 0 {
-		t.Errorf("frozen = %+v, out of sync = %v, listeners = %d; want nil, false, 0", s, !l.store.InSync(), len(l.builder.Config().Listeners))
+	if s := l.store.Frozen(); s != nil || !l.store.InSync() || len(l.configs.hub.Config().Listeners) > 0 {
+		t.Errorf("frozen = %+v, out of sync = %v, listeners = %d; want nil, false, 0", s, !l.store.InSync(), len(l.configs.hub.Config().Listeners))
 	}
 }
 

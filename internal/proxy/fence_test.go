@@ -120,12 +120,12 @@ func TestReadFenceDetectsReachableHub(t *testing.T) {
 			t.Fatal(err)
 		}
 		in := watch.NewInbox(func(watch.Resource, string) {})
-		l := &loop{o: Options{Name: "edge-1", Hub: c}, inbox: in, self: watch.NewSelf(in), log: slog.New(slog.DiscardHandler)}
+		reader := fenceReader{name: "edge-1", hub: c, inbox: in, self: watch.NewSelf(in), log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		var r atomic.Bool
-		if l.readFence(ctx, &r) {
-			t.Error("readFence = true without a response")
+		if reader.read(ctx, &r) {
+			t.Error("read = true without a response")
 		}
 		return r.Load()
 	}
@@ -135,5 +135,23 @@ func TestReadFenceDetectsReachableHub(t *testing.T) {
 	at.Close()
 	if ask() {
 		t.Error("reached = true for a hub that refuses connections")
+	}
+}
+
+func TestFenceStateClearsFenceOnlyInSyncWithVerifiedHub(t *testing.T) {
+	for name, tc := range map[string]struct{ unregistered, outOfSync, unverified, wantFenced bool }{
+		"in sync":      {},
+		"unregistered": {unregistered: true, wantFenced: true},
+		"out of sync":  {outOfSync: true, wantFenced: true},
+		"unverified":   {unverified: true, wantFenced: true},
+	} {
+		state := fenceState{unverified: tc.unverified}
+
+		if state.update(watch.SelfState{Known: !tc.unregistered, Fence: &v1alpha1.Fence{}}, tc.outOfSync) == nil {
+			t.Errorf("%s: the fence did not take effect", name)
+		}
+		if got := state.update(watch.SelfState{Known: !tc.unregistered}, tc.outOfSync) != nil; got != tc.wantFenced {
+			t.Errorf("%s: got fenced %t after spec.fenced was cleared, want %t", name, got, tc.wantFenced)
+		}
 	}
 }

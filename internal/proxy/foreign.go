@@ -11,9 +11,30 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// trackAllocation tells the announcer when an IP address gets its first Address object, or loses its last.
-func (l *loop) trackAllocation(c watch.Change) {
-	if l.o.Announcer == nil || c.Resource != watch.Addresses {
+// allocationListener is the part of Announcer that an allocationTracker calls.
+type allocationListener interface {
+	Allocated(netip.Addr)
+	Freed(netip.Addr)
+}
+
+// allocationTracker owns the list of allocated IP addresses, from which the announcer learns which ones
+// this host has never served. Only the loop's goroutine uses it.
+type allocationTracker struct {
+	// announcer may be nil.
+	announcer allocationListener
+	// ports holds the ports of the Address objects of each IP address. A whole address has the zero Port.
+	ports map[netip.Addr][]ipam.Port
+}
+
+func newAllocationTracker(announcer allocationListener) *allocationTracker {
+	return &allocationTracker{announcer: announcer, ports: map[netip.Addr][]ipam.Port{}}
+}
+
+// record tells the announcer when an IP address gets its first Address object, or loses its last. It
+// reports a new address only if knowsEarlierAddresses is true, which means that the tracker already has
+// all addresses that the previous process may have served.
+func (a *allocationTracker) record(c watch.Change, knowsEarlierAddresses bool) {
+	if a.announcer == nil || c.Resource != watch.Addresses {
 		return
 	}
 	key, err := ipam.ParseName(c.Key.Name)
@@ -21,28 +42,21 @@ func (l *loop) trackAllocation(c watch.Change) {
 		return
 	}
 
-	ports, known := l.allocated[key.Address]
+	ports, known := a.ports[key.Address]
 	ports = slices.DeleteFunc(ports, func(p ipam.Port) bool { return p == key.Port })
 	if c.Object != nil {
 		ports = append(ports, key.Port)
 	}
 	if len(ports) == 0 {
-		delete(l.allocated, key.Address)
-		l.o.Announcer.Freed(key.Address)
+		delete(a.ports, key.Address)
+		a.announcer.Freed(key.Address)
 		return
 	}
 
-	l.allocated[key.Address] = ports
-	if !known && l.knowsEarlierAddresses() {
-		l.o.Announcer.Allocated(key.Address)
+	a.ports[key.Address] = ports
+	if !known && knowsEarlierAddresses {
+		a.announcer.Allocated(key.Address)
 	}
-}
-
-// knowsEarlierAddresses reports whether l.allocated has all addresses that the previous process may have
-// served. They come from the checkpoint or, in a proxy that saves none, from the initial sync.
-func (l *loop) knowsEarlierAddresses() bool {
-	checkpointLoaded := l.o.StateDir != "" && l.store != nil
-	return checkpointLoaded || l.source == sourceHub
 }
 
 // withoutAddresses returns c without the frontends on the given addresses, or c itself if there are none.

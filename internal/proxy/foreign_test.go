@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -82,4 +84,28 @@ func TestInitialAddressesAreNotNewWithoutStateDirectory(t *testing.T) {
 		advance(time.Second)
 		w.expectAllocated(newAddress)
 	})
+}
+
+// allocationLog records the calls to an allocationListener.
+type allocationLog []string
+
+func (l *allocationLog) Allocated(a netip.Addr) { *l = append(*l, "allocated "+a.String()) }
+func (l *allocationLog) Freed(a netip.Addr)     { *l = append(*l, "freed "+a.String()) }
+
+func TestAllocationTrackerReportsFirstAndLastPortOfNewAddress(t *testing.T) {
+	var got allocationLog
+	tracker := newAllocationTracker(&got)
+	change := func(name string, object watch.Object) watch.Change {
+		return watch.Change{Resource: watch.Addresses, Key: watch.Key{Name: name}, Object: object}
+	}
+
+	tracker.record(change("192.0.2.1", &v1alpha1.Address{}), false) // The previous process may have served it.
+	tracker.record(change("192.0.2.2.tcp.80", &v1alpha1.Address{}), true)
+	tracker.record(change("192.0.2.2.tcp.443", &v1alpha1.Address{}), true)
+	tracker.record(change("192.0.2.2.tcp.80", nil), true)
+	tracker.record(change("192.0.2.2.tcp.443", nil), true)
+
+	if want := (allocationLog{"allocated 192.0.2.2", "freed 192.0.2.2"}); !slices.Equal(got, want) {
+		t.Errorf("got calls %q, want %q", got, want)
+	}
 }

@@ -13,6 +13,29 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
+// healthTracker owns what the Checker has been told to check, and the health of the targets that it has
+// not checked yet. Only the loop's goroutine uses it.
+type healthTracker struct {
+	checker Checker
+	metrics *Metrics
+
+	// dirty is true if the results may have changed since the last update was committed.
+	dirty  bool
+	probes probeTracker
+	// presumed holds the assumed health of new targets and of targets whose health check settings changed.
+	presumed lb.Health
+	// inherited holds results from before the restart, which expire at inheritedUntil.
+	inherited      lb.Health
+	inheritedUntil time.Time
+	// fallbackSources holds the snapshots from which the Checker's fallbacks were derived. An entry is
+	// nil if a LoadBalancer of the tenant has changed since then.
+	fallbackSources map[lb.TenantID]*lb.Snapshot
+}
+
+func newHealthTracker(checker Checker, metrics *Metrics) *healthTracker {
+	return &healthTracker{checker: checker, metrics: metrics, fallbackSources: map[lb.TenantID]*lb.Snapshot{}}
+}
+
 // presumedUnhealthy returns the targets in the next configuration that count as unhealthy until
 // their first health check result:
 //
@@ -81,19 +104,32 @@ func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield f
 
 func isCheckEnabled(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
 
-func (l *loop) presumeHealth(next *lb.Config) {
-	for check, entries := range presumedUnhealthy(l.applied, next) {
+// presume records the targets that count as unhealthy when next replaces running.
+func (h *healthTracker) presume(running, next *lb.Config) {
+	for check, entries := range presumedUnhealthy(running, next) {
 		for a := range entries {
-			if l.presumedHealth == nil {
-				l.presumedHealth = lb.Health{}
+			if h.presumed == nil {
+				h.presumed = lb.Health{}
 			}
-			l.presumedHealth.SetUnhealthy(lb.Probe{Check: check, Address: a})
+			h.presumed.SetUnhealthy(lb.Probe{Check: check, Address: a})
 		}
 	}
 }
 
-func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
-	for check, entries := range l.presumedHealth {
+// updateProbes tells the Checker which probes the applied Config needs.
+func (h *healthTracker) updateProbes(applied *lb.Config) {
+	probes, distinct, changed := h.probes.update(applied)
+	if !changed {
+		return
+	}
+	h.checker.SetRateLimits(checkRateLimits(applied))
+	h.checker.SetProbes(probes)
+	h.prunePresumed(probes)
+	h.metrics.probes(distinct)
+}
+
+func (h *healthTracker) prunePresumed(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
+	for check, entries := range h.presumed {
 		for a := range entries {
 			ok := false
 			for _, probes := range wanted {
@@ -113,17 +149,23 @@ func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{})
 // health checks that have not run yet.
 const inheritedHealthTTL = 30 * time.Second
 
-// currentHealth returns the health check results. A target that has not been checked yet is
+// inherit records the probes that were failing before the proxy restarted.
+func (h *healthTracker) inherit(failing []lb.Probe) {
+	h.inherited = lb.HealthWithUnhealthy(failing)
+	h.inheritedUntil = time.Now().Add(inheritedHealthTTL)
+}
+
+// current returns the health check results. A target that has not been checked yet is
 // unhealthy if presumedUnhealthy listed it. Otherwise it keeps its result from before the proxy
 // restarted, if any.
-func (l *loop) currentHealth() lb.Health {
-	if time.Now().After(l.inheritedUntil) {
-		l.inheritedHealth = nil
+func (h *healthTracker) current() lb.Health {
+	if time.Now().After(h.inheritedUntil) {
+		h.inherited = nil
 	}
-	h := l.o.Checker.Statuses()
-	h, l.presumedHealth = overlay(h, l.presumedHealth)
-	h, l.inheritedHealth = overlay(h, l.inheritedHealth)
-	return h
+	results := h.checker.Statuses()
+	results, h.presumed = overlay(results, h.presumed)
+	results, h.inherited = overlay(results, h.inherited)
+	return results
 }
 
 // overlay merges two sets of health check results into h, preferring current over fallback. missing
@@ -156,10 +198,10 @@ func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 	return h, missing
 }
 
-// hintHealth passes the ready targets of each changed LoadBalancer to the health checker.
-func (l *loop) hintHealth() {
-	for _, c := range l.changes {
-		t := l.applied.Tenants[lb.TenantID(c.Key.Namespace)]
+// hint passes the ready targets of each changed LoadBalancer to the health checker.
+func (h *healthTracker) hint(applied *lb.Config, changes map[changeKey]watch.Change) {
+	for _, c := range changes {
+		t := applied.Tenants[lb.TenantID(c.Key.Namespace)]
 		if c.Resource != watch.LoadBalancers || c.Object == nil || t == nil {
 			continue
 		}
@@ -185,39 +227,32 @@ func (l *loop) hintHealth() {
 					others = append(others, m.Address)
 				}
 			}
-			l.o.Checker.Hint(pool.Check, ready, others)
+			h.checker.Hint(pool.Check, ready, others)
 		}
 	}
 }
 
 // invalidateFallbacks is needed because a change of the ready targets leaves the Config as it is.
-func (l *loop) invalidateFallbacks(c watch.Change) {
+func (h *healthTracker) invalidateFallbacks(c watch.Change) {
 	id := lb.TenantID(c.Key.Namespace)
-	if c.Resource == watch.LoadBalancers && l.fallbackSources[id] != nil {
-		l.fallbackSources[id] = nil
+	if c.Resource == watch.LoadBalancers && h.fallbackSources[id] != nil {
+		h.fallbackSources[id] = nil
 	}
 }
 
 // updateFallbacks passes the fallbacks of each changed tenant to the health checker.
-func (l *loop) updateFallbacks() {
-	if l.fallbackSources == nil {
-		l.fallbackSources = map[lb.TenantID]*lb.Snapshot{}
-	}
-	for id := range l.fallbackSources {
-		if l.applied.Tenants[id] == nil {
-			delete(l.fallbackSources, id)
-			l.o.Checker.SetFallbacks(id, nil)
+func (h *healthTracker) updateFallbacks(applied *lb.Config, fallbacksOf func(lb.TenantID, *lb.Snapshot) lb.Fallbacks) {
+	for id := range h.fallbackSources {
+		if applied.Tenants[id] == nil {
+			delete(h.fallbackSources, id)
+			h.checker.SetFallbacks(id, nil)
 		}
 	}
 
-	builder := l.builder
-	if l.checkpointBuilder != nil {
-		builder = l.checkpointBuilder
-	}
-	for id, t := range l.applied.Tenants {
-		if l.fallbackSources[id] != t {
-			l.fallbackSources[id] = t
-			l.o.Checker.SetFallbacks(id, builder.Fallbacks(id, t))
+	for id, t := range applied.Tenants {
+		if h.fallbackSources[id] != t {
+			h.fallbackSources[id] = t
+			h.checker.SetFallbacks(id, fallbacksOf(id, t))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // healthOf formats a target's applied health status for each frontend in namespace shop.
@@ -317,6 +318,23 @@ func TestFallbackOfLocalServiceFollowsReadyTargets(t *testing.T) {
 			if (f != nil) != (ready == "node-1") || f != nil && (!f.Local || len(f.TCPPorts) != 1) {
 				t.Errorf("ready targets %q: got fallback %+v", ready, f)
 			}
+		}
+	})
+}
+
+func TestHealthTrackerUsesInheritedResultsUntilTheyExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		probe := lb.Probe{Check: lb.Check{Kind: lb.CheckHTTP, Port: 80}, Address: netip.MustParseAddr("10.0.0.1")}
+		h := newHealthTracker(&fakeChecker{}, NewMetrics(prometheus.NewRegistry()))
+
+		h.inherit([]lb.Probe{probe})
+		if got := h.current().Status(probe.Check, probe.Address); got != lb.Unhealthy {
+			t.Errorf("got %v after the restart, want %v", got, lb.Unhealthy)
+		}
+
+		time.Sleep(inheritedHealthTTL + time.Second)
+		if got := h.current(); len(got) > 0 {
+			t.Errorf("got %v after the results expired, want none", got)
 		}
 	})
 }

@@ -131,7 +131,7 @@ func (l *loop) trackHTTP(before, next *lb.Config, changes lb.Changes) {
 }
 
 func (l *loop) startHTTP(ctx context.Context) {
-	if l.http.start(ctx, l.state, l.installed) {
+	if l.http.start(ctx, l.state, l.layer4.installed) {
 		l.unconfirmed.updateStarted()
 	}
 }
@@ -164,7 +164,7 @@ func (l *loop) onHTTPResult(ctx context.Context, result httpResult) {
 
 // httpDue returns when to call onHTTPDeadline.
 func (l *loop) httpDue() time.Time {
-	if len(l.held) > 0 {
+	if len(l.queue.held) > 0 {
 		return wake.Earlier(l.http.due(), l.unconfirmed.graceEnd)
 	}
 	return l.http.due()

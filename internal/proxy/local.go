@@ -19,10 +19,7 @@ func (l *loop) watchLocalAddresses(ctx context.Context) {
 		case !local.Equal(last):
 			last = local
 			l.do(ctx, func() {
-				l.builder.SetLocalAddresses(local)
-				if l.checkpointBuilder != nil {
-					l.checkpointBuilder.SetLocalAddresses(local)
-				}
+				l.configs.setLocalAddresses(local)
 				l.onAddressesChanged()
 				wake.Signal(l.self.WakeLoop)
 			})

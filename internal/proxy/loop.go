@@ -3,22 +3,16 @@ package proxy
 import (
 	"context"
 	"log/slog"
-	"maps"
-	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/util/wake"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -42,7 +36,8 @@ const (
 	sourceHub
 )
 
-// loop builds and applies the configuration. It runs in a single goroutine.
+// loop builds and applies the configuration. It runs in a single goroutine, and decides the order in
+// which its parts act. Other goroutines reach the parts through do.
 type loop struct {
 	o        Options
 	log      *slog.Logger
@@ -50,121 +45,72 @@ type loop struct {
 	self     *watch.Self
 	reporter *report.Reporter
 	ready    *atomic.Bool
+	// calls carries functions that the loop runs between reconciles.
+	calls chan func()
 
-	builder Builder
-	store   *recovery.Store
-	index   *report.Index
-	probes  probeTracker
-	// checkpointConfig is the configuration restored from the checkpoint file, and checkpointBuilder
-	// builds it. Each is nil if there is no checkpoint, or once the loop no longer needs the field.
-	checkpointBuilder  Builder
-	checkpointConfig   *lb.Config
-	checkpointVersions watch.Versions
 	// restarted is true if an earlier process has left a checkpoint.
 	restarted bool
-	// diagnosed holds the last problems that the monitor found.
-	diagnosed map[lb.ObjectRef]lb.Problem
-	// dnsNames holds the DNS names of targets that are being resolved.
-	dnsNames map[lb.TenantID][]string
-
-	source source
+	source    source
 	// syncDeadline is when a starting proxy stops waiting for the initial sync with the hub. The
 	// field is reset to zero after that time.
 	syncDeadline time.Time
-	// fenceUnknown is true at startup until the proxy has read its spec.fenced field, which takes it
-	// out of service. The saved configuration is not served until then.
-	fenceUnknown bool
-	// built caches the configuration built from the hub's objects. It is reset to nil when it needs
-	// to be rebuilt.
-	built    *lb.Config
-	versions watch.Versions
-	// widened is true if versions must be acknowledged even without changes. See watch.Update.
-	widened bool
-	// changes holds the latest unapplied change of each object. since is when the oldest arrived.
-	changes map[changeKey]watch.Change
-	since   time.Time
 
-	// applied is the last applied Config. base is the same Config without health check results.
-	base    *lb.Config
-	applied *lb.Config
-	// installed is what the data planes have: applied without the addresses in withheld. foreign is the
-	// value of withheld for the next update.
-	installed         *lb.Config
-	withheld, foreign sets.Set[netip.Addr]
-	// allocated holds the ports of the Address objects of each IP address. A whole address has the zero Port.
-	allocated map[netip.Addr][]ipam.Port
-	// state describes applied, without the results of the HTTP data plane.
-	state *report.State
-	// fenced is the spec.fenced value in effect; while it is set, the proxy serves nothing.
-	// unverified is true until the proxy has checked that the hub was not restored or replaced.
-	fenced     *v1alpha1.Fence
-	unverified bool
-
-	healthDirty, observeDirty bool
-	// These fields provide the health of targets whose health checks have not run yet.
-	// inheritedHealth holds results from before the restart. presumedHealth holds the assumed health
-	// of new targets and of targets whose health check settings changed.
-	inheritedHealth, presumedHealth lb.Health
-	// fallbackSources holds the snapshots from which the Checker's fallbacks were derived. An entry is
-	// nil if a LoadBalancer of the tenant has changed since then.
-	fallbackSources map[lb.TenantID]*lb.Snapshot
-	inheritedUntil  time.Time
-	// calls carries functions that the loop runs between reconciles.
-	calls chan func()
-	// retry schedules the next Dataplane.Apply after it failed or rejected some ports.
-	retry     rejectionRetry
-	failures  int
-	failed    *lb.Config // the Config of the last failed Apply, without health check results
-	attempted time.Time  // the time of the last failed Apply
-
+	store       *recovery.Store
+	index       *report.Index
+	pending     pendingChanges
+	fence       fenceState
+	allocations *allocationTracker
+	configs     *configBuilder
+	health      *healthTracker
+	layer4      *layer4Updater
 	http        *httpUpdater
 	unconfirmed *httpChanges
-	// held queues the Updates that wait for the HTTP data plane, oldest first.
-	held []heldUpdate
-	// unannounced holds the changes that the announcer has yet to receive, and announcedHTTP the HTTP
-	// frontends that it has received.
-	unannounced   []lb.FrontendChange
-	announcedHTTP sets.Set[lb.FrontendID]
-}
+	queue       *publishQueue
 
-type changeKey struct {
-	resource watch.Resource
-	key      watch.Key
+	// state describes layer4.applied, without the results of the HTTP data plane.
+	state *report.State
+	// observeDirty is true if state.Observation may be outdated.
+	observeDirty bool
+	// diagnosed holds the last problems that the monitor found.
+	diagnosed map[lb.ObjectRef]lb.Problem
 }
 
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
 func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	o := p.o
-	l := &loop{
-		source:        sourceNone,
-		o:             o,
-		log:           o.Logger,
-		inbox:         p.inbox,
-		self:          p.self,
-		reporter:      r,
-		ready:         &p.ready,
-		builder:       o.NewBuilder(),
-		index:         report.NewIndex(o.Pool, o.Addresses),
-		changes:       map[changeKey]watch.Change{},
-		allocated:     map[netip.Addr][]ipam.Port{},
-		calls:         make(chan func()),
-		http:          newHTTPUpdater(o),
-		unconfirmed:   newHTTPChanges(),
-		announcedHTTP: sets.New[lb.FrontendID](),
+	newBuilder := func() Builder {
+		b := o.NewBuilder()
+		b.SetLocalAddresses(o.local)
+		return b
 	}
-	l.builder.SetLocalAddresses(o.local)
+	l := &loop{
+		o:           o,
+		log:         o.Logger,
+		inbox:       p.inbox,
+		self:        p.self,
+		reporter:    r,
+		ready:       &p.ready,
+		calls:       make(chan func()),
+		restarted:   g != nil,
+		source:      sourceNone,
+		index:       report.NewIndex(o.Pool, o.Addresses),
+		allocations: newAllocationTracker(o.Announcer),
+		configs:     &configBuilder{resolver: o.Names, metrics: o.Metrics, hub: newBuilder()},
+		health:      newHealthTracker(o.Checker, o.Metrics),
+		layer4:      newLayer4Updater(o),
+		http:        newHTTPUpdater(o),
+		unconfirmed: newHTTPChanges(),
+		queue:       newPublishQueue(),
+	}
+
 	var saved watch.Objects
 	if g != nil {
 		saved = g.Objects
-		l.checkpointVersions = g.Versions
-		l.checkpointBuilder = o.NewBuilder()
-		l.checkpointBuilder.SetLocalAddresses(o.local)
 		for c := range saved.All {
-			l.checkpointBuilder.Set(c.Object)
-			l.recordChange(c)
+			l.trackChange(c)
 		}
-		l.checkpointConfig = l.buildConfig(l.checkpointBuilder)
-		l.fenceUnknown = true
+		l.configs.restore(newBuilder(), g)
+		l.fence.unknown = true
 	}
 	l.store = recovery.NewStore(o.Pool, saved)
 	if g != nil && g.Hub.Frozen != "" {
@@ -173,29 +119,17 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	return l
 }
 
-// buildConfig builds a Config with the current addresses of the targets' DNS names.
-func (l *loop) buildConfig(b Builder) *lb.Config {
-	p := b.Config()
-	if l.o.Names == nil {
-		return p
-	}
-	if names := b.Names(); !maps.EqualFunc(names, l.dnsNames, slices.Equal[[]string]) {
-		l.dnsNames = names
-		l.o.Names.SetNames(names)
-	}
-	b.SetNames(l.o.Names.Addresses())
-	return b.Config()
+func (l *loop) fenceReader() fenceReader {
+	return fenceReader{name: l.o.Name, hub: l.o.Hub, inbox: l.inbox, self: l.self, env: l.o.env, log: l.log}
 }
 
 func (l *loop) onAddressesChanged() {
-	l.built, l.healthDirty = nil, true
-	if l.source != sourceHub && l.checkpointConfig != nil {
-		l.checkpointConfig = l.buildConfig(l.checkpointBuilder)
-	}
+	l.health.dirty = true
+	l.configs.refresh()
 }
 
 func (l *loop) start(ctx context.Context) error {
-	drift, err := l.o.Dataplane.Recover(ctx, l.checkpointConfig)
+	drift, err := l.o.Dataplane.Recover(ctx, l.configs.checkpointConfig)
 	if err != nil {
 		return err
 	}
@@ -221,8 +155,8 @@ func (l *loop) run(ctx context.Context) error {
 	if l.o.Names != nil {
 		names = l.o.Names.Changed()
 	}
-	if l.fenceUnknown {
-		fenceRead = l.startFenceCheck(ctx)
+	if l.fence.unknown {
+		fenceRead = l.fenceReader().start(ctx)
 	}
 	for {
 		select {
@@ -230,7 +164,7 @@ func (l *loop) run(ctx context.Context) error {
 		case <-l.inbox.Changed():
 		case <-l.self.WakeLoop:
 		case <-l.o.Checker.Changed():
-			l.healthDirty = true
+			l.health.dirty = true
 		case <-l.o.Dataplane.Changed():
 			l.observeDirty = true
 		case <-l.http.dataplane.Changed():
@@ -238,7 +172,7 @@ func (l *loop) run(ctx context.Context) error {
 		case <-names:
 			l.onAddressesChanged()
 		case <-fenceRead:
-			l.fenceUnknown, fenceRead = false, nil
+			l.fence.unknown, fenceRead = false, nil
 		case <-wake.At(l.due()):
 		case <-l.http.dataplane.Stale():
 			l.onHTTPStale(ctx)
@@ -251,8 +185,7 @@ func (l *loop) run(ctx context.Context) error {
 			continue
 		case <-announced:
 			l.reportFailures(true)
-			l.foreign = l.o.Announcer.Foreign()
-			if l.foreign.Equal(l.withheld) {
+			if changed := l.layer4.withhold(l.o.Announcer.Foreign()); !changed {
 				continue
 			}
 		case f := <-l.calls:
@@ -280,7 +213,7 @@ func (l *loop) do(ctx context.Context, f func()) bool {
 
 // due returns the time of the next scheduled reconcile: the initial sync deadline or the next
 // retry, whichever is earlier.
-func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retry.at) }
+func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.layer4.retry.at) }
 
 // reconcile applies all pending changes and publishes the result. It does not wait for the HTTP data
 // plane.
@@ -294,18 +227,18 @@ func (l *loop) reconcile(ctx context.Context) {
 	// could clear spec.fenced and put this proxy back in service.
 	self := l.self.State()
 	l.processInbox(self)
-	self.Fence = l.effectiveFence(self, !l.store.InSync())
+	self.Fence = l.fence.update(self, !l.store.InSync())
 	base := l.desiredConfig(self)
 	if base == nil {
 		return
 	}
 	l.applyTunnels(self)
-	if !l.mayApply(base) {
+	if !l.layer4.mayApply(base) {
 		return
 	}
 
 	update := l.newUpdate(self)
-	if !l.needsApply(base) {
+	if !l.health.dirty && !l.layer4.needsApply(base) {
 		if update.Urgent || update.Lazy || l.observeDirty || update.State.Versions != l.state.Versions {
 			l.commit(ctx, update, lb.Changes{})
 		}
@@ -332,12 +265,9 @@ func (l *loop) newUpdate(self watch.SelfState) report.Update {
 		Generation:      l.store.Generation(),
 		Epoch:           l.store.Epoch(),
 	}
-	update := report.Update{State: state, Health: l.healthDirty}
+	update := report.Update{State: state, Health: l.health.dirty}
 	if state.FromHub {
-		state.Versions = l.versions
-		update.Changes = slices.Collect(maps.Values(l.changes))
-		update.Lazy = len(l.changes) > 0
-		update.Urgent = l.widened
+		l.pending.describe(&update)
 	}
 
 	previous := l.state
@@ -373,25 +303,23 @@ func modeChanged(a, b *report.State) bool {
 // commit completes the State of update, makes it the current one and publishes it.
 func (l *loop) commit(ctx context.Context, update report.Update, changes lb.Changes) {
 	state := update.State
-	state.Config = l.applied
-	state.Withheld = l.withheld
+	state.Config = l.layer4.applied
+	state.Withheld = l.layer4.withheld
 	if l.observeDirty {
 		state.Observation = l.o.Dataplane.Observe()
 	}
 	if l.state == nil && l.restarted && l.o.Monitor != nil {
-		l.diagnosed = l.o.Monitor.Resume(l.applied)
+		l.diagnosed = l.o.Monitor.Resume(l.layer4.applied)
 		state.Failures = l.diagnosed
 	}
 	l.index.Describe(state)
 	l.state = state
-	l.healthDirty, l.observeDirty = false, false
+	l.health.dirty, l.observeDirty = false, false
 
 	if l.source == sourceHub {
-		l.since = time.Time{}
-		l.updateFallbacks()
-		l.hintHealth()
-		clear(l.changes)
-		l.widened = false
+		l.health.updateFallbacks(l.layer4.applied, l.configs.fallbacks)
+		l.health.hint(l.layer4.applied, l.pending.latest)
+		l.pending.reset()
 	}
 	l.publish(update, changes)
 	l.startHTTP(ctx)
@@ -402,23 +330,12 @@ func (l *loop) observeHTTP() dataplane.Observation {
 	return l.http.dataplane.Observe().Add(l.unconfirmed.observation())
 }
 
-// effectiveFence returns the spec.fenced value to enforce. Setting the field stops traffic
-// immediately. Clearing it takes effect only once the proxy is in sync with the hub, so that it
-// does not resume serving addresses that were reallocated in the meantime.
-func (l *loop) effectiveFence(self watch.SelfState, outOfSync bool) *v1alpha1.Fence {
-	if self.Fence != nil || !outOfSync && self.Known && !l.unverified {
-		l.fenced = self.Fence
-	}
-	return l.fenced
-}
-
 // processInbox updates the object store and the configuration builder with the pending watch
 // events.
 func (l *loop) processInbox(self watch.SelfState) {
 	d := l.inbox.Take()
-	l.unverified = !d.Verified
-	l.widened = l.widened || d.Widened
-	fence := l.effectiveFence(self, !l.store.InSync() || d.Generation != l.store.Generation())
+	l.fence.unverified = !d.Verified
+	fence := l.fence.update(self, !l.store.InSync() || d.Generation != l.store.Generation())
 	if fence != nil {
 		l.store.Unfreeze()
 		d.Frozen, d.ResyncedEpoch = nil, 0
@@ -435,56 +352,34 @@ func (l *loop) processInbox(self watch.SelfState) {
 	}
 
 	for _, c := range changes {
-		l.recordChange(c)
-		l.changes[changeKey{c.Resource, c.Key}] = c
+		l.trackChange(c)
+		l.configs.record(c)
+		l.pending.add(c, d.Since)
 	}
-	if len(changes) > 0 {
-		l.built = nil
-		if l.since.IsZero() {
-			l.since = d.Since
-		}
-	}
+	l.pending.setVersions(l.store.Versions(d.Versions), d.Widened)
 
-	l.versions = l.store.Versions(d.Versions)
 	if l.source != sourceHub && d.Complete && self.Known {
 		l.source = sourceHub
-		l.leaveCheckpoint()
+		l.configs.leaveCheckpoint(l.store.All)
 		l.log.Info("initial sync with the hub completed")
 	}
 }
 
-// leaveCheckpoint frees the checkpoint's configuration, and fills l.builder. Until then, l.builder stays
-// empty, so that a proxy without a hub does not index every object twice.
-func (l *loop) leaveCheckpoint() {
-	if l.checkpointBuilder == nil {
-		return
-	}
-
-	l.checkpointBuilder, l.checkpointConfig = nil, nil
-	for c := range l.store.All {
-		l.builder.Set(c.Object)
-	}
-}
-
-func (l *loop) recordChange(c watch.Change) {
+// trackChange passes a change from the hub or the checkpoint to the parts that follow single objects.
+func (l *loop) trackChange(c watch.Change) {
 	l.index.Apply(c)
-	l.trackAllocation(c)
-	l.invalidateFallbacks(c)
+	l.allocations.record(c, l.knowsEarlierAddresses())
+	l.health.invalidateFallbacks(c)
 	if l.o.Tunnels != nil {
 		l.o.Tunnels.Record(c)
 	}
-	if l.checkpointBuilder != nil {
-		return // See leaveCheckpoint.
-	}
+}
 
-	if c.Object != nil {
-		l.builder.Set(c.Object)
-	} else {
-		deleted := c.Resource.New()
-		deleted.SetNamespace(c.Key.Namespace)
-		deleted.SetName(c.Key.Name)
-		l.builder.Delete(deleted)
-	}
+// knowsEarlierAddresses reports whether l.allocations has all addresses that the previous process may have
+// served. They come from the checkpoint or, in a proxy that saves none, from the initial sync.
+func (l *loop) knowsEarlierAddresses() bool {
+	checkpointLoaded := l.o.StateDir != "" && l.store != nil
+	return checkpointLoaded || l.source == sourceHub
 }
 
 // desiredConfig returns the Config to apply, without health results, or nil if none is available
@@ -496,26 +391,21 @@ func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 			if !self.Decommissioning {
 				l.log.Error("proxy serves no traffic because spec.fenced marks it as out of service", "by", self.Fence.By, "reason", self.Fence.Reason)
 			}
-			l.checkpointConfig = nil
+			l.configs.discardCheckpointConfig()
 			return &lb.Config{}
 		}
-		return l.base
-	case l.source == sourceCheckpoint && !l.fenceUnknown && l.checkpointConfig != nil:
+		return l.layer4.base
+	case l.source == sourceCheckpoint && !l.fence.unknown && l.configs.checkpointConfig != nil:
 		switch {
-		case l.base == l.checkpointConfig:
+		case l.layer4.base == l.configs.checkpointConfig:
 		case l.inbox.Frozen() != nil:
 			l.log.Warn("hub was restored or replaced; serving the configuration from the checkpoint file")
 		default:
 			l.log.Warn("hub is unreachable; serving the configuration from the checkpoint file")
 		}
-		return l.checkpointConfig
+		return l.configs.checkpointConfig
 	case l.source != sourceHub:
 		return nil
 	}
-	if l.built == nil {
-		started := time.Now()
-		l.built = l.buildConfig(l.builder)
-		l.o.Metrics.built(time.Since(started))
-	}
-	return l.built
+	return l.configs.fromHub()
 }

@@ -53,11 +53,11 @@ func (p *Proxy) startAnnouncer() (stop func(Exit)) {
 	return p.o.Announcer.Start(p.HubTrusted)
 }
 
-// announce passes l.unannounced and the current state to the announcer. At startup, it waits for the first
-// HTTP update, because the peers would take over the addresses that this proxy does not serve yet.
+// announce passes the queued frontends and the current state to the announcer. At startup, it waits for the
+// first HTTP update, because the peers would take over the addresses that this proxy does not serve yet.
 func (l *loop) announce() {
 	if l.o.Announcer == nil {
-		l.unannounced = nil
+		l.queue.takeUnannounced() // Discard them.
 		return
 	}
 	if !l.ready.Load() {
@@ -65,49 +65,14 @@ func (l *loop) announce() {
 	}
 
 	state := *l.state
-	state.Rejected = slices.Concat(state.Rejected, l.unservedHTTPPorts())
+	state.Rejected = slices.Concat(state.Rejected, l.queue.unservedHTTPPorts(l.http.problems, l.unconfirmed))
 	state.Rejected = slices.DeleteFunc(state.Rejected, func(p lb.Problem) bool { return p.Effect == lb.Degraded }) // These ports are served.
 	state.Observation = state.Observation.Add(l.observeHTTP())
 	versions := state.Versions
 	if !state.FromHub {
-		versions = l.checkpointVersions
+		versions = l.configs.checkpointVersions
 	}
-	l.o.Announcer.Apply(l.unannounced, &state, versions)
-	l.unannounced = nil
-}
-
-// queueHTTPFrontends adds changes of HTTP frontends to the next announcement.
-func (l *loop) queueHTTPFrontends(changes []lb.FrontendChange) {
-	for _, change := range changes {
-		if change.New != nil {
-			l.announcedHTTP.Insert(change.ID)
-		} else {
-			l.announcedHTTP.Delete(change.ID)
-		}
-	}
-	l.unannounced = append(l.unannounced, changes...)
-}
-
-// unservedHTTPPorts returns one problem for each HTTP frontend that the announcer knows and that
-// accepts no connections. A port with an unconfirmed change still serves its previous settings.
-func (l *loop) unservedHTTPPorts() []lb.Problem {
-	if len(l.http.problems) == 0 && l.unconfirmed.settled() {
-		return nil
-	}
-	rejected := map[lb.ObjectRef]lb.Problem{}
-	for _, p := range l.http.problems {
-		rejected[p.Object] = p
-	}
-
-	var unserved []lb.Problem
-	for id := range l.announcedHTTP {
-		if p, ok := rejected[portRef(id)]; ok {
-			unserved = append(unserved, p)
-		} else if l.unconfirmed.neverServed(id) {
-			unserved = append(unserved, pendingPort(id))
-		}
-	}
-	return unserved
+	l.o.Announcer.Apply(l.queue.takeUnannounced(), &state, versions)
 }
 
 // reportFailures reports the LoadBalancers that cannot carry traffic, if they changed. If urgent is
@@ -118,7 +83,7 @@ func (l *loop) reportFailures(urgent bool) {
 	}
 	failures := l.diagnosed
 	if l.o.Announcer != nil {
-		failures = l.o.Announcer.Failures(l.applied, l.diagnosed)
+		failures = l.o.Announcer.Failures(l.layer4.applied, l.diagnosed)
 	}
 	if urgent || !maps.Equal(failures, l.state.Failures) {
 		next := *l.state

@@ -20,7 +20,7 @@ func (l *loop) diagnose(ctx context.Context) {
 		}
 
 		var config *lb.Config
-		if !l.do(ctx, func() { config = l.applied }) {
+		if !l.do(ctx, func() { config = l.layer4.applied }) {
 			return
 		}
 		if config == nil {

@@ -213,9 +213,7 @@ func (p *Proxy) load() *loop {
 		MissingKernelFeatures: o.MissingKernelFeatures,
 	}, p.instanceID, p.inbox, p.self, writer)
 	l := p.newLoop(r, saved)
-	l.restarted = saved != nil
-	l.inheritedHealth = lb.HealthWithUnhealthy(p.readSavedHealth())
-	l.inheritedUntil = time.Now().Add(inheritedHealthTTL)
+	l.health.inherit(p.readSavedHealth())
 	return l
 }
 

@@ -35,11 +35,11 @@ func NewStepper(ctx context.Context, o Options, env Environment) (*Stepper, erro
 func (s *Stepper) StepLoop(ctx context.Context) bool {
 	l := s.loop
 	pending := wake.Pending(l.inbox.Changed(), l.self.WakeLoop) || wake.Due(l.due())
-	if l.fenceUnknown && (l.readFence(ctx, new(atomic.Bool)) || !time.Now().Before(l.syncDeadline)) {
-		l.fenceUnknown, pending = false, true
+	if l.fence.unknown && (l.fenceReader().read(ctx, new(atomic.Bool)) || !time.Now().Before(l.syncDeadline)) {
+		l.fence.unknown, pending = false, true
 	}
 	if wake.Pending(l.o.Checker.Changed()) {
-		l.healthDirty, pending = true, true
+		l.health.dirty, pending = true, true
 	}
 	if wake.Pending(l.o.Dataplane.Changed(), l.http.dataplane.Changed()) {
 		l.observeDirty, pending = true, true
