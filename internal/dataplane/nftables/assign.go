@@ -2,26 +2,50 @@ package nftables
 
 import (
 	"errors"
-	"fmt"
+	"log/slog"
 	"net/netip"
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/util/wake"
 )
 
-// hostAddressState tracks the load balancer addresses that the data plane added to the host.
-type hostAddressState struct {
+// hostAddresses owns the load balancer addresses that the data plane adds to the host. An address is
+// on the host while its element in vips has host references. Dataplane.mu guards it.
+type hostAddresses struct {
+	log   *slog.Logger
 	owner hostaddr.Owner
+	ports addressEditor
+	// listOwned is owner.List. Like the methods of ports, it must run through inNamespace.
+	listOwned   func() (map[netip.Addr]bool, error)
+	inNamespace func(func() error) error
+	vips        *refSet[netip.Addr]
+
 	owned map[netip.Addr]bool
 	// pending holds the addresses that may need to be added or removed.
 	pending map[netip.Addr]struct{}
-	// kept is the argument of the last call to KeepAddresses.
+	// kept is the argument of the last call to keep.
 	kept map[netip.Addr]bool
 }
 
-func newHostAddressState(table string) hostAddressState {
-	return hostAddressState{owner: hostaddr.NFTablesOwner(table), owned: map[netip.Addr]bool{}, pending: map[netip.Addr]struct{}{}}
+// addressEditor is the part of hostports.Table that adds and removes addresses.
+type addressEditor interface {
+	AddAddress(hostaddr.Owner, netip.Addr) error
+	CloseAddress(hostaddr.Owner, netip.Addr) error
+	RemoveAddress(hostaddr.Owner, netip.Addr) error
+}
+
+func newHostAddresses(o Options, inNamespace func(func() error) error, vips *refSet[netip.Addr]) *hostAddresses {
+	owner := hostaddr.NFTablesOwner(o.Table)
+	return &hostAddresses{
+		log:         o.Logger,
+		owner:       owner,
+		ports:       o.Ports,
+		listOwned:   owner.List,
+		inNamespace: inNamespace,
+		vips:        vips,
+		owned:       map[netip.Addr]bool{},
+		pending:     map[netip.Addr]struct{}{},
+	}
 }
 
 // KeepAddresses replaces the addresses that the data plane adds to the host for another data plane's
@@ -30,92 +54,117 @@ func newHostAddressState(table string) hostAddressState {
 func (d *Dataplane) KeepAddresses(addresses map[netip.Addr]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for a := range addresses {
-		if !d.assigned.kept[a] {
-			d.refVIP(a, 1, 1)
-		}
+	if released := d.addresses.keep(addresses); released {
+		d.drains.requestScan()
 	}
-	for a := range d.assigned.kept {
-		if !addresses[a] {
-			d.refVIP(a, -1, -1)
-			wake.Signal(d.scanRequests)
-		}
-	}
-	d.assigned.kept = addresses
 }
 
-// loadHostAddresses finds the addresses that a previous process added to the host.
-func (d *Dataplane) loadHostAddresses() error {
-	clear(d.assigned.owned)
-	host, err := d.listHostAddresses()
+// keep replaces the addresses that stay on the host without a frontend. It reports whether it has
+// released any.
+func (h *hostAddresses) keep(addresses map[netip.Addr]bool) (released bool) {
+	for a := range addresses {
+		if !h.kept[a] {
+			h.vips.ref(a, 1, 1)
+		}
+	}
+	for a := range h.kept {
+		if !addresses[a] {
+			h.vips.ref(a, -1, -1)
+			released = true
+		}
+	}
+	h.kept = addresses
+	return released
+}
+
+// restoreRefs adds the references of the kept addresses again after vips was reset.
+func (h *hostAddresses) restoreRefs() {
+	for a := range h.kept {
+		h.vips.ref(a, 1, 1)
+	}
+}
+
+// load finds the addresses that a previous process added to the host.
+func (h *hostAddresses) load() error {
+	clear(h.owned)
+	host, err := h.list()
 	if err != nil {
 		return err
 	}
 	for a, ours := range host {
 		if ours {
-			d.assigned.owned[a] = true
-			d.refVIP(a, 0, 0)
-			d.assigned.pending[a] = struct{}{}
+			h.owned[a] = true
+			h.vips.touch(a)
+			h.pending[a] = struct{}{}
 		}
 	}
 	return nil
 }
 
-// listHostAddresses returns all addresses of the host. The map value is true if a data plane with
+// list returns all addresses of the host. The map value is true if a data plane with
 // the same table name added the address.
-func (d *Dataplane) listHostAddresses() (host map[netip.Addr]bool, err error) {
-	err = d.ns.do(func() (err error) {
-		host, err = d.assigned.owner.List()
+func (h *hostAddresses) list() (host map[netip.Addr]bool, err error) {
+	err = h.inNamespace(func() (err error) {
+		host, err = h.listOwned()
 		return err
 	})
 	return host, err
 }
 
-// syncHostAddresses adds missing load balancer addresses to the host and removes those that are no
-// longer needed.
-func (d *Dataplane) syncHostAddresses() {
+// sync adds missing load balancer addresses to the host and removes those that are no
+// longer needed. It checks the changed addresses and those that failed earlier, and returns the error
+// for each address that it could not add.
+func (h *hostAddresses) sync(changed []netip.Addr) (failed map[netip.Addr]error) {
+	for _, a := range changed {
+		h.pending[a] = struct{}{}
+	}
+
 	var toAdd, toRemove []netip.Addr
-	for a := range d.assigned.pending {
-		v := d.vips[a]
+	for a := range h.pending {
+		v := h.vips.elements[a]
 		wanted := v != nil && v.hostRefs > 0
 		switch {
 		case wanted:
 			toAdd = append(toAdd, a)
-		case d.assigned.owned[a]:
+		case h.owned[a]:
 			toRemove = append(toRemove, a)
 		default:
-			delete(d.assigned.pending, a)
+			delete(h.pending, a)
 		}
 	}
 	if len(toAdd)+len(toRemove) == 0 {
-		return
+		return nil
 	}
-	err := d.ns.do(func() error {
-		d.addHostAddresses(toAdd)
-		d.removeHostAddresses(toRemove)
+
+	err := h.inNamespace(func() error {
+		failed = h.add(toAdd)
+		h.remove(toRemove)
 		return nil
 	})
 	if err != nil {
-		d.log.Error("failed to update the host's addresses", "err", err)
+		h.log.Error("failed to update the host's addresses", "err", err)
 	}
+	return failed
 }
 
-// addHostAddresses adds addresses to the host. An address that fails stays pending and is retried.
-// Like removeHostAddresses, it must run in the data plane's network namespace.
-func (d *Dataplane) addHostAddresses(addresses []netip.Addr) {
-	listHost := sync.OnceValues(d.assigned.owner.List)
+// add adds addresses to the host. An address that fails stays pending and is retried.
+// Like remove, it must run in the data plane's network namespace.
+func (h *hostAddresses) add(addresses []netip.Addr) map[netip.Addr]error {
+	failed := map[netip.Addr]error{}
+	listHost := sync.OnceValues(h.listOwned)
 	for _, a := range addresses {
-		if err := d.addHostAddress(a, listHost); err != nil {
-			d.rejectAddress(a, err)
+		if err := h.addOne(a, listHost); err != nil {
+			failed[a] = err
 			continue
 		}
-		delete(d.assigned.pending, a)
+		delete(h.pending, a)
 	}
+	return failed
 }
 
-func (d *Dataplane) addHostAddress(a netip.Addr, listHost func() (map[netip.Addr]bool, error)) error {
-	if d.assigned.owned[a] {
-		return d.o.Ports.CloseAddress(d.assigned.owner, a)
+func (h *hostAddresses) addOne(a netip.Addr, listHost func() (map[netip.Addr]bool, error)) error {
+	if h.owned[a] {
+		return h.ports.CloseAddress(h.owner, a)
 	}
 	host, err := listHost()
 	if err != nil {
@@ -125,49 +174,39 @@ func (d *Dataplane) addHostAddress(a netip.Addr, listHost func() (map[netip.Addr
 		return nil
 	}
 
-	if err := d.o.Ports.AddAddress(d.assigned.owner, a); err != nil {
+	if err := h.ports.AddAddress(h.owner, a); err != nil {
 		return err
 	}
-	d.assigned.owned[a] = true
-	d.log.Info("added address to the host", "address", a.String())
+	h.owned[a] = true
+	h.log.Info("added address to the host", "address", a.String())
 	return nil
 }
 
-func (d *Dataplane) removeHostAddresses(addresses []netip.Addr) {
+func (h *hostAddresses) remove(addresses []netip.Addr) {
 	for _, a := range addresses {
-		if err := d.o.Ports.RemoveAddress(d.assigned.owner, a); err != nil {
-			d.log.Error("failed to remove address from the host", "address", a.String(), "err", err)
+		if err := h.ports.RemoveAddress(h.owner, a); err != nil {
+			h.log.Error("failed to remove address from the host", "address", a.String(), "err", err)
 			continue
 		}
-		delete(d.assigned.owned, a)
-		delete(d.assigned.pending, a)
-		d.log.Info("removed address from the host", "address", a.String())
+		delete(h.owned, a)
+		delete(h.pending, a)
+		h.log.Info("removed address from the host", "address", a.String())
 	}
 }
 
-func (d *Dataplane) removeAllHostAddresses() error {
-	if err := d.loadHostAddresses(); err != nil {
+func (h *hostAddresses) removeAll() error {
+	if err := h.load(); err != nil {
 		return err
 	}
-	return d.ns.do(func() error {
+	return h.inNamespace(func() error {
 		var errs []error
-		for a := range d.assigned.owned {
-			if err := d.o.Ports.RemoveAddress(d.assigned.owner, a); err != nil {
+		for a := range h.owned {
+			if err := h.ports.RemoveAddress(h.owner, a); err != nil {
 				errs = append(errs, err)
 				continue
 			}
-			delete(d.assigned.owned, a)
+			delete(h.owned, a)
 		}
 		return errors.Join(errs...)
 	})
-}
-
-// rejectAddress reports err as a problem for each frontend that needs address a to be added to the
-// host.
-func (d *Dataplane) rejectAddress(a netip.Addr, err error) {
-	for id, f := range d.frontends {
-		if id.Address == a && f.f.AssignAddress {
-			d.reject(id, reasonAddressNotLocal, fmt.Sprintf("failed to add address %s to the proxy host: %v; contact the load balancer administrator", a, err))
-		}
-	}
 }

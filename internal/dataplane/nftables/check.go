@@ -33,7 +33,7 @@ func (d *Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 			out = append(out, p)
 			continue
 		}
-		if f.IdleTimeout != 0 && d.idleTimeoutOf(f).seconds == 0 {
+		if f.IdleTimeout != 0 && d.layout.idleTimeoutOf(f).seconds == 0 {
 			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
 				fmt.Sprintf("the proxy host cannot set an idle timeout for %s ports, so its default applies; remove the setting, or ask the hub administrator for another load balancer class", f.ID.Protocol))
 			p.Effect = lb.Degraded

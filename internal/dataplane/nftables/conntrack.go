@@ -221,8 +221,13 @@ func (f *flow) key() (a nl.Attrs) {
 	return a
 }
 
+// conntrackWriter is the part of nl.Conn that changes conntrack entries.
+type conntrackWriter interface {
+	Do(kind, flags uint16, head []byte, attrs nl.Attrs) error
+}
+
 // delete removes the flow's conntrack entry. It returns nil if the entry does not exist.
-func (f *flow) delete(c *nl.Conn) error {
+func (f *flow) delete(c conntrackWriter) error {
 	a := f.key()
 	a.U32(ctaID, f.id)
 	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Header(f.family, 0), a)
@@ -234,7 +239,7 @@ func (f *flow) delete(c *nl.Conn) error {
 
 // terminate sets markTerminated on the entry of a TCP connection, which makes the rules reset it. It
 // also closes the entry, so that the kernel expires it, or replaces it if the client reuses its port.
-func (f *flow) terminate(c *nl.Conn) error {
+func (f *flow) terminate(c conntrackWriter) error {
 	tcp := closeInitiated()
 	tcp.U8(ctaTCPState, tcpClose)
 	changes := tcpInfo(tcp)
@@ -244,7 +249,7 @@ func (f *flow) terminate(c *nl.Conn) error {
 }
 
 // setMark writes value to the entry's mark, changing only the bits in mask. more holds other changes to the entry.
-func (f *flow) setMark(c *nl.Conn, mask, value mark, more nl.Attrs) error {
+func (f *flow) setMark(c conntrackWriter, mask, value mark, more nl.Attrs) error {
 	a := append(f.key(), more...)
 	a.U32(ctaMark, uint32(value))
 	a.U32(ctaMarkMask, uint32(mask))

@@ -90,8 +90,13 @@ func (s *socket) appendCounterDiff(c *change, f *family, want, have counterEleme
 	}
 }
 
-// counterState has its own lock and socket, so that ReadCounters does not delay Apply.
-type counterState struct {
+// counterReader reads the traffic counters from the kernel, and owns their final values after the data
+// plane has closed. It has its own lock and socket, so that a read does not delay Apply.
+type counterReader struct {
+	layout *layout
+	// directSamples is direct.Forwarder.Samples.
+	directSamples func(*nl.Conn) ([]telemetry.Sample, error)
+	// configured is true once a configuration has been applied.
 	configured atomic.Bool
 
 	mu   sync.Mutex
@@ -107,32 +112,37 @@ var _ telemetry.CounterReader = (*Dataplane)(nil)
 // ReadCounters implements telemetry.CounterReader. Bytes include the IP and transport headers. After Close,
 // it returns the values from the time of that call.
 func (d *Dataplane) ReadCounters(context.Context) ([]telemetry.Sample, error) {
-	d.counters.mu.Lock()
-	defer d.counters.mu.Unlock()
-	if d.counters.closed {
-		return slices.Clone(d.counters.final), d.counters.finalErr
+	return d.counters.read()
+}
+
+func (r *counterReader) read() ([]telemetry.Sample, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return slices.Clone(r.final), r.finalErr
 	}
-	return d.readCounters()
+	return r.readKernel()
 }
 
-func (d *Dataplane) closeCounters() {
-	d.counters.mu.Lock()
-	defer d.counters.mu.Unlock()
-	d.counters.final, d.counters.finalErr = d.readCounters()
-	d.counters.closed = true
+// close reads the counters for the last time.
+func (r *counterReader) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.final, r.finalErr = r.readKernel()
+	r.closed = true
 }
 
-func (d *Dataplane) readCounters() ([]telemetry.Sample, error) {
-	if !d.counters.configured.Load() {
+func (r *counterReader) readKernel() ([]telemetry.Sample, error) {
+	if !r.configured.Load() {
 		return nil, dataplane.ErrNotConfigured
 	}
-	samples, err := d.direct.Samples(d.counters.conn)
+	samples, err := r.directSamples(r.conn)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, f := range d.layout.families() {
-		ports, err := f.counters.Read(d.layout.table, d.counters.conn)
+	for _, f := range r.layout.families() {
+		ports, err := f.counters.Read(r.layout.table, r.conn)
 		if err != nil {
 			return nil, err
 		}

@@ -1,7 +1,6 @@
 package nftables
 
 import (
-	"maps"
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -55,61 +54,12 @@ func (f *family) kubeProxyChain() nft.Chain {
 	return c
 }
 
-// planDelegations plans the sockets that kube-proxy on this host has begun or ceased to serve.
-func (d *Dataplane) planDelegations() {
-	for _, at := range d.direct.TakeDelegationChanges() {
-		if d.sockets[at] != nil {
-			d.planSocket(at)
-		}
-	}
-}
-
-// retainDirectDrains keeps the addresses of removed frontends in the table while they have directly
-// forwarded connections. Those addresses are still announced, so their other traffic would loop.
-func (d *Dataplane) retainDirectDrains() (released bool) {
-	draining := map[netip.Addr]bool{}
-	for id := range d.direct.Observe().Closing {
-		draining[id.Address] = true
-	}
-
-	for a := range draining {
-		if !d.directDrains[a] {
-			d.refVIP(a, 1, 0)
-		}
-	}
-	for a := range d.directDrains {
-		if !draining[a] {
-			d.refVIP(a, -1, 0)
-			released = true
-		}
-	}
-	d.directDrains = draining
-	return released
-}
-
 func (d *Dataplane) releaseDirectDrains() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.canCheckDrift() && d.retainDirectDrains() {
+	if d.canCheckDrift() && d.drains.retainDirect(d.direct.Observe().Closing) {
 		d.collectGarbage()
 	}
-}
-
-// Usage implements dataplane.Limiter. Directly forwarded flows count only if their rate limit refuses them.
-func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
-	usage := map[lb.TenantID]dataplane.Usage{}
-	if last := d.usage.Load(); last != nil {
-		maps.Copy(usage, *last)
-	}
-
-	counts, _ := d.direct.Counts()
-	for id, c := range counts {
-		if u, ok := usage[id]; ok || c.Limited > 0 {
-			u.Rejected += c.Limited
-			usage[id] = u
-		}
-	}
-	return usage
 }
 
 var _ dataplane.FlowSharer = (*Dataplane)(nil)

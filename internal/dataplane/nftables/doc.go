@@ -7,6 +7,29 @@
 //	                                                          ▼
 //	Observation ◀─ drain state ◀─ scan ◀───────────────── conntrack
 //
+// # Parts
+//
+// Dataplane holds the lock, starts the goroutines and calls the parts, which own the state. Start
+// with Dataplane.Apply for an update, and with Dataplane.scan for a drain. These parts need the lock:
+//
+//	tableModel       model.go, plan.go  desired and actual content of the table; builds transactions
+//	  slotTableSet   slottables.go      target groups, slot tables and their marks
+//	  refSet         refset.go          reference-counted addresses and ports
+//	kernelTable      kernel.go          commits transactions, and detects changes by other programs
+//	drainTracker     drain.go           draining targets and routes, and their connection counts
+//	hostAddresses    assign.go          load balancer addresses that were added to the host
+//	scan             scan.go            one pass over conntrack; decides what happens to each entry
+//
+// The others belong to one goroutine, have a lock of their own, or do not change:
+//
+//	terminator       terminate.go       resets the connections and deletes the entries that a scan chose
+//	limiter          limits.go          connection limits and SYN floods; locks through sharedTable
+//	sentinelWatcher  sentinel.go        moves UDP flows away from deleted Pods on this host
+//	counterReader    counters.go        traffic counters
+//	metrics          metrics.go         Prometheus metrics
+//	connections      connections.go     the network namespace and all sockets
+//	layout           layout.go          the table's sets, chains and rules
+//
 // # Table layout
 //
 // Three maps route a new IPv4 connection. Their IPv6 counterparts end in 6.

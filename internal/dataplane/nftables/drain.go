@@ -3,6 +3,7 @@ package nftables
 import (
 	"maps"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -98,11 +99,20 @@ type flush struct {
 	opened lb.Socket
 }
 
-// drainState holds the targets and routes whose connections the conntrack scans track.
-type drainState struct {
-	drainingTargets map[drainingTargetKey]*drainingTarget
-	drainingRoutes  map[drainingRouteKey]*drainingRoute
-	flushes         map[flush]int
+// drainTracker owns the drains: the targets and routes whose connections the conntrack scans count, and
+// the flushes that those scans must perform. It keeps a load balancer address in vips until the
+// address has no connections. Dataplane.mu guards it, except for the channels and observation.
+type drainTracker struct {
+	vips *refSet[netip.Addr]
+	// observation holds the last published connection counts. changed is signaled when they change.
+	observation atomic.Pointer[dataplane.Observation]
+	changed     chan<- struct{}
+	// scanRequests wakes the goroutine that scans conntrack.
+	scanRequests chan struct{}
+
+	targets map[drainingTargetKey]*drainingTarget
+	routes  map[drainingRouteKey]*drainingRoute
+	flushes map[flush]int
 	// fullScan is true until a scan has covered all of Fairlead's connections, including those left
 	// by a previous process.
 	fullScan bool
@@ -110,49 +120,93 @@ type drainState struct {
 	// a conntrack scan shows which still have connections. The value is true if that process added
 	// the address to the host.
 	inherited map[netip.Addr]bool
-	// terminated lists the reset connections that wait for their second probe. Only the background
-	// goroutine accesses it.
-	terminated []terminatedFlow
+	// direct holds the addresses that retainDirect keeps.
+	direct map[netip.Addr]bool
 }
 
-func newDrainState() drainState {
-	return drainState{drainingTargets: map[drainingTargetKey]*drainingTarget{}, drainingRoutes: map[drainingRouteKey]*drainingRoute{}, flushes: map[flush]int{}, inherited: map[netip.Addr]bool{}}
+// newDrainTracker returns a tracker that signals changed whenever its connection counts change.
+func newDrainTracker(vips *refSet[netip.Addr], changed chan<- struct{}) *drainTracker {
+	d := &drainTracker{
+		vips:         vips,
+		changed:      changed,
+		scanRequests: make(chan struct{}, 1),
+		targets:      map[drainingTargetKey]*drainingTarget{},
+		routes:       map[drainingRouteKey]*drainingRoute{},
+		flushes:      map[flush]int{},
+		inherited:    map[netip.Addr]bool{},
+	}
+	d.observation.Store(&dataplane.Observation{})
+	return d
 }
 
-// retainInherited keeps the load balancer addresses of the previous proxy process until a full
-// conntrack scan shows which ones still have connections.
-func (d *Dataplane) retainInherited() {
+func (d *drainTracker) requestScan() { wake.Signal(d.scanRequests) }
+
+// restoreRefs adds the references of all drains again after vips was reset.
+func (d *drainTracker) restoreRefs() {
+	for _, c := range d.routes {
+		d.refDrainingVIP(c, 1)
+	}
+	for a := range d.direct {
+		d.vips.ref(a, 1, 0)
+	}
+	for a, assigned := range d.inherited {
+		d.vips.ref(a, 1, boolToInt(assigned))
+	}
+}
+
+// retainDirect keeps the addresses of removed frontends in the table while they have directly
+// forwarded connections. Those addresses are still announced, so their other traffic would loop.
+func (d *drainTracker) retainDirect(closing map[lb.FrontendID]int64) (released bool) {
+	draining := map[netip.Addr]bool{}
+	for id := range closing {
+		draining[id.Address] = true
+	}
+
+	for a := range draining {
+		if !d.direct[a] {
+			d.vips.ref(a, 1, 0)
+		}
+	}
+	for a := range d.direct {
+		if !draining[a] {
+			d.vips.ref(a, -1, 0)
+			released = true
+		}
+	}
+	d.direct = draining
+	return released
+}
+
+// inherit keeps the load balancer addresses of the previous proxy process until a full conntrack scan
+// shows which ones still have connections. onHost holds those that the process added to the host.
+func (d *drainTracker) inherit(onHost map[netip.Addr]bool) {
+	d.fullScan = true
 	d.releaseInherited()
-	for a, v := range d.vips {
-		if assigned := d.assigned.owned[a]; v.have || v.refs > 0 || assigned {
-			d.drains.inherited[a] = assigned
-			d.refVIP(a, 1, boolToInt(assigned))
+	for a, v := range d.vips.elements {
+		if assigned := onHost[a]; v.have || v.refs > 0 || assigned {
+			d.inherited[a] = assigned
+			d.vips.ref(a, 1, boolToInt(assigned))
 		}
 	}
 }
 
 // releaseInherited stops keeping the load balancer addresses of the previous proxy process. It
-// undoes retainInherited.
-func (d *Dataplane) releaseInherited() {
-	for a, assigned := range d.drains.inherited {
-		d.refVIP(a, -1, -boolToInt(assigned))
+// undoes inherit.
+func (d *drainTracker) releaseInherited() {
+	for a, assigned := range d.inherited {
+		d.vips.ref(a, -1, -boolToInt(assigned))
 	}
-	clear(d.drains.inherited)
+	clear(d.inherited)
 }
 
-type replacedSlots struct {
-	slotTable *slotTable
-	slots     []netip.Addr
-}
-
-// updateDrains starts and cancels drains after an nftables update, and schedules a conntrack scan
+// update starts and cancels drains after an nftables update, and schedules a conntrack scan
 // to count their connections.
-func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
+func (d *drainTracker) update(model *tableModel, changes *lb.Changes, replaced replacedState) {
 	now := time.Now()
 	for _, c := range changes.Groups {
 		t := groupKey{c.Tenant, c.ID}.tag()
 		for _, m := range c.Targets {
-			d.updateTargetDrain(now, c.Tenant, t, d.groups[groupKey{c.Tenant, c.ID}], m)
+			d.updateTargetDrain(now, c.Tenant, t, model.slotTables.groups[groupKey{c.Tenant, c.ID}], m)
 		}
 	}
 	for s, old := range replaced.routes {
@@ -160,31 +214,27 @@ func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 	}
 	for _, s := range replaced.sockets {
 		d.cancelRouteDrain(s)
-		d.updateSocketRefs(s)
-		if s.have == nil && s.frontend().Port == 0 {
-			delete(d.sockets, s.key)
-		}
 	}
-	d.flushUnhealthy(changes, replaced)
+	d.flushUnhealthy(model.slotTables, changes, replaced)
 	d.flushChangedRoutes(replaced)
-	d.publish()
-	wake.Signal(d.scanRequests)
+	d.publish(model)
+	d.requestScan()
 }
 
-func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
+func (d *drainTracker) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
 	key := drainingTargetKey{t, m.Key.Address}
-	old := d.drains.drainingTargets[key]
+	old := d.targets[key]
 	switch {
 	case m.New != nil && m.New.Draining:
 		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: m.New.DrainTimeout}
 		if old != nil && old.target == m.Key {
 			l.since, l.connCount = old.since, old.connCount
 		}
-		d.drains.drainingTargets[key] = l
+		d.targets[key] = l
 	case m.New != nil:
-		delete(d.drains.drainingTargets, key)
+		delete(d.targets, key)
 	default:
-		d.drains.flushes[flush{tag: t, address: m.Key.Address}] = 0
+		d.flushes[flush{tag: t, address: m.Key.Address}] = 0
 		if g != nil {
 			if _, ok := g.addresses[m.Key.Address]; ok { // Skip the drain, because another target in the group has the same address and conntrack cannot tell their connections apart.
 				return
@@ -200,16 +250,16 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 		if old != nil && old.target == m.Key {
 			l.since, l.connCount = old.since, old.connCount
 		}
-		d.drains.drainingTargets[key] = l
+		d.targets[key] = l
 	}
 }
 
 // startRouteDrain starts draining the connections of load balancer port s if the port was removed
 // or now forwards to another target group or target port.
-func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
+func (d *drainTracker) startRouteDrain(now time.Time, s *socket, old *route) {
 	for _, b := range old.backends {
 		k := drainingRouteKey{s.key, b.tag, b.port}
-		if _, stays := s.have.backend(b.tag, b.port); stays || d.drains.drainingRoutes[k] != nil {
+		if _, stays := s.have.backend(b.tag, b.port); stays || d.routes[k] != nil {
 			continue
 		}
 		c := &drainingRoute{
@@ -221,43 +271,39 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 			assign:           old.assign,
 			external:         old.external,
 		}
-		d.drains.drainingRoutes[k] = c
+		d.routes[k] = c
 		d.refDrainingVIP(c, 1)
 	}
 }
 
 // refDrainingVIP adds n to the reference counts of the address of c.
-func (d *Dataplane) refDrainingVIP(c *drainingRoute, n int) {
+func (d *drainTracker) refDrainingVIP(c *drainingRoute, n int) {
 	if !c.external {
-		d.refVIP(c.socket.Address, n, n*boolToInt(c.assign))
+		d.vips.ref(c.socket.Address, n, n*boolToInt(c.assign))
 	}
 }
 
-// RestrictDraining closes the draining connections of the given frontends that their source ranges
-// exclude. It is for frontends that have moved to another data plane.
-func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {
-	d.direct.RestrictDraining(frontends)
-
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range d.drains.drainingRoutes {
+// restrict records the current configuration of the given frontends, so that the next scan closes the
+// draining connections that their source ranges exclude.
+func (d *drainTracker) restrict(frontends map[lb.FrontendID]*lb.Frontend) {
+	for _, c := range d.routes {
 		if current := frontends[c.id]; current != nil {
 			c.successor = current
-			wake.Signal(d.scanRequests)
+			d.requestScan()
 		}
 	}
 }
 
 // cancelRouteDrain cancels any drain of the connections from load balancer port s to its current
 // target group and target port. Such a drain exists if s was changed and then changed back.
-func (d *Dataplane) cancelRouteDrain(s *socket) {
+func (d *drainTracker) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return
 	}
 	for _, b := range s.have.backends {
 		k := drainingRouteKey{s.key, b.tag, b.port}
-		if c := d.drains.drainingRoutes[k]; c != nil {
-			delete(d.drains.drainingRoutes, k)
+		if c := d.routes[k]; c != nil {
+			delete(d.routes, k)
 			d.refDrainingVIP(c, -1)
 		}
 	}
@@ -265,9 +311,9 @@ func (d *Dataplane) cancelRouteDrain(s *socket) {
 
 // flushUnhealthy schedules conntrack flushes for unhealthy targets, so that their UDP flows move to
 // other targets.
-func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) {
+func (d *drainTracker) flushUnhealthy(tables *slotTableSet, changes *lb.Changes, replaced replacedState) {
 	flushIfUnhealthy := func(s *slotTable, a netip.Addr) {
-		if s.pool == nil || d.health.Status(s.key.Check, a) != lb.Unhealthy {
+		if s.pool == nil || tables.health.Status(s.key.Check, a) != lb.Unhealthy {
 			return
 		}
 		for _, b := range s.have {
@@ -275,7 +321,7 @@ func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) 
 				return
 			}
 		}
-		d.drains.flushes[flush{mark: s.mark, tag: s.tag, address: a}] = 0
+		d.flushes[flush{mark: s.mark, tag: s.tag, address: a}] = 0
 	}
 	for _, g := range replaced.slots {
 		seen := map[netip.Addr]struct{}{}
@@ -292,7 +338,7 @@ func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) 
 		if c.New != lb.Unhealthy {
 			continue
 		}
-		for s := range d.byCheck[c.Probe.Check] {
+		for s := range tables.byCheck[c.Probe.Check] {
 			if _, ok := s.group.addresses[c.Probe.Address]; ok {
 				flushIfUnhealthy(s, c.Probe.Address)
 			}
@@ -302,18 +348,18 @@ func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) 
 
 // servesElsewhere reports whether a target has left its group and serves in another. A target that
 // only changed its address has not left.
-func (d *Dataplane) servesElsewhere(l *drainingTarget) bool {
-	g := d.groups[groupKey{l.tenant, l.group}]
-	return l.removed && d.serving[tenantTarget{l.tenant, l.target}] > 0 && (g == nil || !g.g.HasUID(l.target.UID))
+func (l *drainingTarget) servesElsewhere(tables *slotTableSet) bool {
+	g := tables.groups[groupKey{l.tenant, l.group}]
+	return l.removed && tables.serving[tenantTarget{l.tenant, l.target}] > 0 && (g == nil || !g.g.HasUID(l.target.UID))
 }
 
 // publish stores the latest connection counts, which Observe returns. It signals the Changed
 // channel if they differ from the previous counts.
-func (d *Dataplane) publish() {
+func (d *drainTracker) publish(model *tableModel) {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
-	for _, l := range d.drains.drainingTargets {
+	for _, l := range d.targets {
 		open := l.reported()
-		if open == 0 || l.isDrained() || l.target.UID == "" || d.servesElsewhere(l) {
+		if open == 0 || l.isDrained() || l.target.UID == "" || l.servesElsewhere(model.slotTables) {
 			continue
 		}
 		of := o.Draining[l.tenant]
@@ -323,15 +369,15 @@ func (d *Dataplane) publish() {
 		}
 		of[l.target] += open
 	}
-	for _, c := range d.drains.drainingRoutes {
+	for _, c := range d.routes {
 		open := c.reported()
-		if _, ok := d.frontends[c.id]; ok || open == 0 || c.isDrained() || c.id.Port == 0 {
+		if _, ok := model.frontends[c.id]; ok || open == 0 || c.isDrained() || c.id.Port == 0 {
 			continue
 		}
 		o.Closing[c.id] += open
 	}
-	for a := range d.drains.inherited {
-		if v := d.vips[a]; v != nil && v.refs == 1 { // The address is left over from the previous process and may have connections, so report it as in use.
+	for a := range d.inherited {
+		if v := d.vips.elements[a]; v != nil && v.refs == 1 { // The address is left over from the previous process and may have connections, so report it as in use.
 			o.Closing[lb.FrontendID{Address: a}]++
 		}
 	}
@@ -341,4 +387,14 @@ func (d *Dataplane) publish() {
 	}
 	d.observation.Store(&o)
 	wake.Signal(d.changed)
+}
+
+// RestrictDraining closes the draining connections of the given frontends that their source ranges
+// exclude. It is for frontends that have moved to another data plane.
+func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {
+	d.direct.RestrictDraining(frontends)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.drains.restrict(frontends)
 }

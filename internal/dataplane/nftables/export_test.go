@@ -16,7 +16,7 @@ import (
 // happens at most once a minute.
 func (d *Dataplane) Compare() error {
 	d.mu.Lock()
-	commits := d.drift.commits
+	commits := d.kernel.commits
 	d.mu.Unlock()
 	return d.compare(commits)
 }
@@ -24,17 +24,17 @@ func (d *Dataplane) Compare() error {
 // TerminateAfterClose simulates closing the data plane while a conntrack scan still has n
 // connections to terminate. It returns how many of them the scan terminates.
 func (d *Dataplane) TerminateAfterClose(n int) int {
-	s := &scan{d: d, now: time.Now(), toTerminate: make([]flow, n)}
-	for i := range s.toTerminate {
-		s.toTerminate[i].protocol = unix.IPPROTO_TCP
+	q := &flowQueue{toTerminate: make([]flow, n)}
+	for i := range q.toTerminate {
+		q.toTerminate[i].protocol = unix.IPPROTO_TCP
 	}
-	s.terminateQueued()
-	return len(s.toTerminate)
+	d.terminator.process(q, time.Now(), &scanResult{})
+	return len(q.toTerminate)
 }
 
 // StartSYNProxy protects ports as if they were flooded.
 func (d *Dataplane) StartSYNProxy(ports ...lb.Socket) error {
-	p := newSYNProxy(d)
+	p := newSYNProxy(d.log, d.layout, d.conns, d.limiter.table.serves)
 	if err := p.createTable(); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package nftables
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -32,9 +33,14 @@ const (
 // not exist. floodProtection counts incomplete handshakes, and turns on the SYN proxy for the ports that
 // have too many. It also deletes the stalled entries from before that. They hold source ports, and the
 // SYN proxy cannot serve a client that reuses the port of one, as happens after an outage of the targets.
+//
+// It runs on the limiter's goroutine, and needs no lock.
 type floodProtection struct {
-	d     *Dataplane
-	proxy *synProxy
+	table             limitedTable
+	counts, evictions *nl.Conn
+	sourcePorts       sourcePortRanges
+	proxy             *synProxy
+
 	// next is the earliest time for the next count.
 	next time.Time
 	// suspects holds the handshakes that the next count deletes unless they have made progress.
@@ -53,8 +59,14 @@ type handshakeID struct {
 // handshakes holds one tenant's incomplete handshakes.
 type handshakes []handshakeID
 
-func newFloodProtection(d *Dataplane) *floodProtection {
-	return &floodProtection{d: d, proxy: newSYNProxy(d)}
+func newFloodProtection(log *slog.Logger, main *layout, conns *connections, table limitedTable) *floodProtection {
+	return &floodProtection{
+		table:       table,
+		counts:      conns.counts,
+		evictions:   conns.evictions,
+		sourcePorts: main.sourcePorts,
+		proxy:       newSYNProxy(log, main, conns, table.serves),
+	}
 }
 
 // step does the work that is due, given the current size of the conntrack table.
@@ -105,7 +117,7 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	took := threadCPUTime() - began
 
 	for i := range stalled {
-		if err := stalled[i].delete(p.d.evictions); err != nil {
+		if err := stalled[i].delete(p.evictions); err != nil {
 			return nil, fmt.Errorf("deleting a stalled handshake: %w", err)
 		}
 	}
@@ -142,9 +154,9 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 // countHandshakes returns the incomplete handshakes. It returns the suspects among them separately,
 // because those have made no progress since the last count.
 func (p *floodProtection) countHandshakes() (byTenant map[lb.TenantID]handshakes, stalled []flow, err error) {
-	tenants := p.d.tenantsByMark()
+	tenants := p.table.tenantsByMark()
 	byTenant = map[lb.TenantID]handshakes{}
-	err = dumpHandshakes(p.d.counts, func(f *flow) {
+	err = dumpHandshakes(p.counts, func(f *flow) {
 		id := handshakeID{client: f.client, vip: f.vip, answered: f.state > tcpSynSent}
 		if p.suspects[id] {
 			stalled = append(stalled, f.clone())
@@ -181,4 +193,4 @@ func (h handshakes) floodedPorts(threshold int) []lb.Socket {
 
 // evictionHandshakes returns the number at which a tenant's stalled handshakes are deleted quickly, because
 // they can take half of the source ports toward one target.
-func (p *floodProtection) evictionHandshakes() int { return p.d.layout.sourcePorts.size() / 2 }
+func (p *floodProtection) evictionHandshakes() int { return p.sourcePorts.size() / 2 }

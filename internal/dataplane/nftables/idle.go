@@ -35,12 +35,12 @@ func parseIdleChain(name string) (t idleTimeout) {
 }
 
 // idleTimeoutOf rounds up to two significant digits, which bounds the number of chains.
-func (d *Dataplane) idleTimeoutOf(f *lb.Frontend) idleTimeout {
+func (l *layout) idleTimeoutOf(f *lb.Frontend) idleTimeout {
 	timeout := min(f.IdleTimeout, maxIdleTimeout)
 	if f.ID.Protocol == lb.UDP {
 		timeout = cmp.Or(timeout, lb.DefaultUDPIdleTimeout)
 	}
-	if timeout <= 0 || !d.hasTimeouts || f.ID.Protocol == lb.SCTP {
+	if timeout <= 0 || !l.hasTimeouts || f.ID.Protocol == lb.SCTP {
 		return idleTimeout{}
 	}
 	unit := time.Second

@@ -67,6 +67,9 @@ type layout struct {
 
 	sourcePorts sourcePortRanges
 
+	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
+	hasTimeouts bool
+
 	disableCounters bool
 
 	handshakes        *handshake.Sampler

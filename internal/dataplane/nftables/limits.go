@@ -5,11 +5,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
 	"math"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
@@ -33,9 +37,24 @@ const (
 // list for each new connection. Instead, the limiter polls the size of the conntrack table, counts
 // entries by mark when a tenant could be at its limit, and adds that tenant's marks to a set that
 // refuses new connections.
+//
+// The limiter owns these counts. Only the goroutine that calls run accesses them. Other goroutines read
+// the atomic fields.
 type limiter struct {
-	d     *Dataplane
-	flood *floodProtection
+	log    *slog.Logger
+	layout *layout
+	table  limitedTable
+	direct directCounter
+	flood  *floodProtection
+	// counts is for dumps, and evictions deletes entries while a dump is in progress.
+	counts, evictions *nl.Conn
+	// conntrackMax is Options.ConntrackMax.
+	conntrackMax int
+
+	// lastUsage and sourcePorts hold the last results. sourcePorts is never nil.
+	lastUsage   atomic.Pointer[map[lb.TenantID]dataplane.Usage]
+	sourcePorts atomic.Pointer[sourcePortUsage]
+
 	// open holds each tenant's connections at the last count. used is their sum plus the entries of
 	// other programs.
 	open map[lb.TenantID]int
@@ -49,20 +68,51 @@ type limiter struct {
 	blocked map[mark]uint64
 }
 
+// limitedTable is what the limiter needs from the main table. sharedTable implements it.
+type limitedTable interface {
+	config() *lb.Config
+	tenantsByMark() map[mark]lb.TenantID
+	serves(lb.Socket) bool
+	commit(*change) error
+}
+
+// directCounter is the part of direct.Forwarder that counts refused flows.
+type directCounter interface {
+	Counts() (tenants map[lb.TenantID]direct.TenantCounts, denied uint64)
+}
+
+func newLimiter(o Options, main *layout, conns *connections, table limitedTable, direct directCounter) *limiter {
+	l := &limiter{
+		log:          o.Logger,
+		layout:       main,
+		table:        table,
+		direct:       direct,
+		flood:        newFloodProtection(o.Logger, main, conns, table),
+		counts:       conns.counts,
+		evictions:    conns.evictions,
+		conntrackMax: o.ConntrackMax,
+	}
+	l.sourcePorts.Store(&sourcePortUsage{})
+	return l
+}
+
 var _ dataplane.Limiter = (*Dataplane)(nil)
+
+// Usage implements dataplane.Limiter. Directly forwarded flows count only if their rate limit refuses them.
+func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage { return d.limiter.usage() }
 
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
 // another proxy, the host's own connections, which always use this proxy, incomplete handshakes,
 // and dead connections.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	var local lb.LocalAddresses
-	if err := d.ns.do(func() (err error) {
+	if err := d.conns.ns.do(func() (err error) {
 		local, err = hostaddr.Local()
 		return err
 	}); err != nil {
 		return 0, err
 	}
-	err = dumpFlows(d.counts, markBase, markMask, func(f *flow) {
+	err = dumpFlows(d.conns.counts, markBase, markMask, func(f *flow) {
 		if f.protocol == unix.IPPROTO_UDP || f.isClosed() || f.isHandshake() || local.Contains(f.client.Addr()) {
 			return
 		}
@@ -73,34 +123,45 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 	return n, err
 }
 
-func (d *Dataplane) enforceLimits() {
-	if d.o.DisableLimits {
-		return
+func (l *limiter) usage() map[lb.TenantID]dataplane.Usage {
+	usage := map[lb.TenantID]dataplane.Usage{}
+	if last := l.lastUsage.Load(); last != nil {
+		maps.Copy(usage, *last)
 	}
+
+	counts, _ := l.direct.Counts()
+	for id, c := range counts {
+		if u, ok := usage[id]; ok || c.Limited > 0 {
+			u.Rejected += c.Limited
+			usage[id] = u
+		}
+	}
+	return usage
+}
+
+// run enforces the limits until done is closed.
+func (l *limiter) run(done <-chan struct{}) {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
-	l, errorLog := limiter{d: d, counted: time.Now()}, rate.Sometimes{Interval: time.Minute}
-	l.flood = newFloodProtection(d)
+	l.counted = time.Now()
+	errorLog := rate.Sometimes{Interval: time.Minute}
 	tick := time.NewTicker(limitInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case <-d.done:
+		case <-done:
 			return
 		case <-tick.C:
 		}
 		// ENOENT means that another program deleted the table, which checkDrift repairs.
 		if err := l.step(); err != nil && !errors.Is(err, nl.ErrInterrupted) && !errors.Is(err, unix.ENOENT) {
-			errorLog.Do(func() { d.log.Warn("failed to enforce connection limits", "err", err) })
+			errorLog.Do(func() { l.log.Warn("failed to enforce connection limits", "err", err) })
 		}
 	}
 }
 
 func (l *limiter) step() error {
-	d := l.d
-	d.mu.Lock()
-	config := d.config
-	d.mu.Unlock()
+	config := l.table.config()
 	if config == nil {
 		return nil
 	}
@@ -114,10 +175,9 @@ func (l *limiter) step() error {
 // limitTenants updates the tenants' usage, and blocks those that are at their limit. entries and capacity
 // are the current and the maximum size of the conntrack table.
 func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err error) {
-	d := l.d
 	// No tenant can be at its share until the table is as full as a lone tenant could make it.
 	crowded := entries >= dataplane.TenantShare(capacity, 0)
-	suspect := crowded || entries >= d.layout.sourcePorts.exhaustedAt()
+	suspect := crowded || entries >= l.layout.sourcePorts.exhaustedAt()
 	for _, t := range config.Tenants {
 		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
 	}
@@ -136,7 +196,7 @@ func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err er
 			return err
 		}
 	}
-	previous, usage, atLimit := d.Usage(), make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
+	previous, usage, atLimit := l.usage(), make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
 	for id, t := range config.Tenants {
 		open := min(l.open[id], entries) // The count may be outdated.
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
@@ -150,14 +210,14 @@ func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err er
 	if l.blocked == nil || len(l.blocked)+len(atLimit) > 0 {
 		err = l.block(atLimit, usage)
 	}
-	d.usage.Store(&usage)
+	l.lastUsage.Store(&usage)
 	return err
 }
 
 // tableSize returns the current and the maximum number of conntrack entries.
 func (l *limiter) tableSize() (entries, capacity int, err error) {
 	const ctGetStats, ctaEntries, ctaMaxEntries = 5, 1, 2
-	err = l.d.counts.Get(nl.Conntrack<<8|ctGetStats, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
+	err = l.counts.Get(nl.Conntrack<<8|ctGetStats, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
 		for t, v := range a.All() {
 			switch t {
 			case ctaEntries:
@@ -167,17 +227,7 @@ func (l *limiter) tableSize() (entries, capacity int, err error) {
 			}
 		}
 	})
-	return entries, cmp.Or(l.d.o.ConntrackMax, capacity, math.MaxInt32), err
-}
-
-func (d *Dataplane) tenantsByMark() map[mark]lb.TenantID {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	out := make(map[mark]lb.TenantID, len(d.byMark))
-	for m, s := range d.byMark {
-		out[m] = s.key.Tenant
-	}
-	return out
+	return entries, cmp.Or(l.conntrackMax, capacity, math.MaxInt32), err
 }
 
 // count counts each tenant's open connections. Closed connections do not count, but their entries
@@ -186,17 +236,17 @@ func (d *Dataplane) tenantsByMark() map[mark]lb.TenantID {
 func (l *limiter) count(capacity int, crowded bool) error {
 	began := threadCPUTime()
 	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
-	tenants, open, closed := l.d.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
+	tenants, open, closed := l.table.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
 	var allOpen, allClosed int
 	ports := sourcePortCounter{}
-	err := dumpFlows(l.d.counts, markBase, markMask, func(f *flow) {
+	err := dumpFlows(l.counts, markBase, markMask, func(f *flow) {
 		ports.add(f)
 		switch id := tenants[f.mark.withoutState()]; {
 		case f.isHandshake():
 		case !f.isClosed():
 			open[id]++
 			allOpen++
-		case crowded && closed[id] >= capacity/20 && f.delete(l.d.evictions) == nil:
+		case crowded && closed[id] >= capacity/20 && f.delete(l.evictions) == nil:
 		default:
 			closed[id]++
 			allClosed++
@@ -205,7 +255,7 @@ func (l *limiter) count(capacity int, crowded bool) error {
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 		return fmt.Errorf("listing conntrack entries: %w", err)
 	}
-	l.d.sourcePorts.Store(ports.usage(tenants))
+	l.sourcePorts.Store(ports.usage(tenants))
 
 	l.lowest, _, err = l.tableSize()
 	// Other programs count for at most half of the table, so that a flood of the host's own addresses
@@ -217,11 +267,11 @@ func (l *limiter) count(capacity int, crowded bool) error {
 // block makes the set contain the marks of the given tenants, and adds the connections that the set
 // has refused to usage.
 func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]dataplane.Usage) error {
-	d, have := l.d, map[mark]nft.Element{}
-	if err := d.layout.table.Elements(d.counts, d.layout.limited, func(e nft.Element) { have[markOf(e.Key)] = e }); err != nil {
-		return fmt.Errorf("reading set %s: %w", d.layout.limited.Name, err)
+	have := map[mark]nft.Element{}
+	if err := l.layout.table.Elements(l.counts, l.layout.limited, func(e nft.Element) { have[markOf(e.Key)] = e }); err != nil {
+		return fmt.Errorf("reading set %s: %w", l.layout.limited.Name, err)
 	}
-	tenants, c, blocked := l.d.tenantsByMark(), newChange(d.layout), map[mark]uint64{}
+	tenants, c, blocked := l.table.tenantsByMark(), newChange(l.layout), map[mark]uint64{}
 	for m, e := range have {
 		if u, ok := usage[tenants[m]]; ok {
 			u.Rejected += e.Packets - min(l.blocked[m], e.Packets)
@@ -229,18 +279,16 @@ func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]data
 		}
 		blocked[m] = e.Packets
 		if !atLimit[tenants[m]] || e.Expires < limitTimeout/2 {
-			c.delete(d.layout.limited, owner{}, markKey(m))
+			c.delete(l.layout.limited, owner{}, markKey(m))
 			delete(have, m)
 		}
 	}
 	for m, id := range tenants {
 		if _, ok := have[m]; !ok && atLimit[id] {
-			c.add(d.layout.limited, owner{}, markKey(m), nil, "")
+			c.add(l.layout.limited, owner{}, markKey(m), nil, "")
 			blocked[m] = 0
 		}
 	}
 	l.blocked = blocked
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.commit(c)
+	return l.table.commit(c)
 }

@@ -4,24 +4,27 @@ import (
 	"errors"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics is a Prometheus collector that reads the kernel's counters on each scrape.
+// metrics is a Prometheus collector that reads the kernel's counters on each scrape. It owns the
+// totals from earlier scrapes, which its own lock guards.
 type metrics struct {
-	d          *Dataplane
+	layout *layout
+	conns  *connections
+	direct *direct.Forwarder
+	// state returns the values that are not read from the kernel.
+	state      func() metricsState
 	registerer prometheus.Registerer
 
 	accepted, perFrontend, rejected, entries, entriesMax, frontends, draining *prometheus.Desc
 	sourcePorts, floodedPorts, uncached                                       *prometheus.Desc
-	// flooded holds the ports that the SYN proxy protects.
-	flooded atomic.Pointer[[]lb.Socket]
 
 	mu sync.Mutex
 	// scanCPU is the CPU time spent on conntrack scans.
@@ -29,6 +32,41 @@ type metrics struct {
 	failures prometheus.Counter
 	// seen holds each frontend's connection counter from the previous scrape.
 	seen map[lb.FrontendID]frontendCounter
+}
+
+// metricsState is a snapshot of the data plane's state for one scrape.
+type metricsState struct {
+	// served maps each configured socket to the frontend that labels its series.
+	served                                     map[lb.Socket]lb.FrontendID
+	frontends, drainingTargets, drainingRoutes int
+	// hasTable is true if the table exists and can be read.
+	hasTable    bool
+	sourcePorts *sourcePortUsage
+	// flooded holds the ports that the SYN proxy protects.
+	flooded []lb.Socket
+}
+
+func (d *Dataplane) metricsState() metricsState {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	state := metricsState{
+		served:          make(map[lb.Socket]lb.FrontendID, len(d.model.sockets)),
+		drainingTargets: len(d.drains.targets),
+		drainingRoutes:  len(d.drains.routes),
+		hasTable:        d.started && !d.model.createTable && !d.closed,
+		sourcePorts:     d.limiter.sourcePorts.Load(),
+		flooded:         d.limiter.flood.proxy.protectedPorts(),
+	}
+
+	for at, s := range d.model.sockets {
+		if s.have != nil && s.want != nil {
+			id := s.want.id
+			id.Address, id.Port = at.Address, at.Port // Each external socket has its own series.
+			state.served[at] = id
+			state.frontends += boolToInt(!s.want.external)
+		}
+	}
+	return state
 }
 
 // frontendCounter is a frontend's total connection count. The total does not drop when the
@@ -45,12 +83,17 @@ type frontendCounter struct {
 
 func (c frontendCounter) total() uint64 { return c.before + c.kernel + c.direct }
 
-func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
+func newMetrics(r prometheus.Registerer, l *layout, conns *connections, forwarder *direct.Forwarder, state func() metricsState) *metrics {
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("fairlead_"+name, help, labels, nil)
 	}
 	m := &metrics{
-		d: d, registerer: r, seen: map[lb.FrontendID]frontendCounter{},
+		layout:       l,
+		conns:        conns,
+		direct:       forwarder,
+		state:        state,
+		registerer:   r,
+		seen:         map[lb.FrontendID]frontendCounter{},
 		accepted:     describe("proxy_accepted_connections_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
 		perFrontend:  describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
 		rejected:     describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
@@ -64,7 +107,6 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 		scanCPU:      prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
 		failures:     prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
-	m.setFloodedPorts(nil)
 	if r != nil {
 		r.MustRegister(m)
 	}
@@ -72,8 +114,6 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) observeScan(took time.Duration) { m.scanCPU.Add(took.Seconds()) }
-
-func (m *metrics) setFloodedPorts(ports []lb.Socket) { m.flooded.Store(&ports) }
 
 func (m *metrics) close() {
 	if m.registerer != nil {
@@ -94,43 +134,31 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.d.mu.Lock()
-	served := make(map[lb.Socket]lb.FrontendID, len(m.d.sockets))
-	frontends := 0
-	for at, s := range m.d.sockets {
-		if s.have != nil && s.want != nil {
-			id := s.want.id
-			id.Address, id.Port = at.Address, at.Port // Each external socket has its own series.
-			served[at] = id
-			frontends += boolToInt(!s.want.external)
-		}
-	}
-	numTargets, numRoutes, ready := len(m.d.drains.drainingTargets), len(m.d.drains.drainingRoutes), m.d.started && !m.d.createTable && !m.d.closed
-	m.d.mu.Unlock()
+	state := m.state()
 
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	gauge(m.frontends, float64(frontends))
-	gauge(m.draining, float64(numTargets), "target")
-	gauge(m.draining, float64(numRoutes), "frontend")
-	if v, err := m.d.ns.sysctls(conntrackCount, conntrackMax); err == nil {
+	gauge(m.frontends, float64(state.frontends))
+	gauge(m.draining, float64(state.drainingTargets), "target")
+	gauge(m.draining, float64(state.drainingRoutes), "frontend")
+	if v, err := m.conns.ns.sysctls(conntrackCount, conntrackMax); err == nil {
 		for name, desc := range map[string]*prometheus.Desc{conntrackCount: m.entries, conntrackMax: m.entriesMax} {
 			if n, err := strconv.ParseUint(v[name], 10, 64); err == nil {
 				gauge(desc, float64(n))
 			}
 		}
 	}
-	for tenant, ports := range m.d.sourcePorts.Load().byTenant {
-		gauge(m.sourcePorts, float64(ports)/float64(m.d.layout.sourcePorts.size()), string(tenant))
+	for tenant, ports := range state.sourcePorts.byTenant {
+		gauge(m.sourcePorts, float64(ports)/float64(m.layout.sourcePorts.size()), string(tenant))
 	}
-	m.collectFloodedPorts(out, served)
-	tenants, deniedDirectly := m.d.direct.Counts()
+	m.collectFloodedPorts(out, state.flooded, state.served)
+	tenants, deniedDirectly := m.direct.Counts()
 	for tenant, counts := range tenants {
 		out <- prometheus.MustNewConstMetric(m.uncached, prometheus.CounterValue, float64(counts.Uncached), string(tenant))
 	}
-	if ready {
-		m.collectFrontends(out, served)
+	if state.hasTable {
+		m.collectFrontends(out, state.served)
 		m.collectRejected(out, deniedDirectly)
 	}
 	m.scanCPU.Collect(out)
@@ -148,9 +176,9 @@ type balancer struct {
 	name   string
 }
 
-func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
+func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, flooded []lb.Socket, served map[lb.Socket]lb.FrontendID) {
 	counts := map[balancer]int{}
-	for _, at := range *m.flooded.Load() {
+	for _, at := range flooded {
 		if id, ok := served[at]; ok {
 			counts[balancer{id.Tenant, id.LoadBalancer}]++
 		}
@@ -162,8 +190,8 @@ func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, served map[l
 
 func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
 	seen := make(map[lb.FrontendID]frontendCounter, len(served))
-	for _, set := range m.d.layout.frontends() {
-		err := m.d.layout.table.Elements(m.d.reads, set, func(e nft.Element) {
+	for _, set := range m.layout.frontends() {
+		err := m.layout.table.Elements(m.conns.reads, set, func(e nft.Element) {
 			at, ok := nft.DecodeSocket(e.Key)
 			id, known := served[at]
 			if !ok || !known || markOf(e.Value) == markForKubeProxy { // Package direct has counted these.
@@ -204,7 +232,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 
 // addDirectConnections updates the counters of the frontends that are forwarded directly.
 func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, served map[lb.Socket]lb.FrontendID) {
-	counts, err := m.d.direct.Connections()
+	counts, err := m.direct.Connections()
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 		m.failures.Inc()
 	}
@@ -225,7 +253,7 @@ func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, s
 }
 
 func (m *metrics) collectRejected(out chan<- prometheus.Metric, deniedDirectly uint64) {
-	counts, err := m.d.layout.table.Counters(m.d.reads)
+	counts, err := m.layout.table.Counters(m.conns.reads)
 	for name, n := range counts {
 		if name == counterDenied {
 			n += deniedDirectly

@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -60,12 +61,12 @@ func (l *layout) pathChains() []nft.Chain {
 }
 
 // readLost returns the keys whose connections are being lost, each with the time of its last attempt.
-func (d *Dataplane) readLost(c pathCheck) (map[mark]time.Time, error) {
-	attempted, _, err := d.readLastSeen(c.attempted)
+func (c pathCheck) readLost(conn *nl.Conn, table nft.Table) (map[mark]time.Time, error) {
+	attempted, _, err := readLastSeen(conn, table, c.attempted)
 	if err != nil {
 		return nil, err
 	}
-	succeeded, isFull, err := d.readLastSeen(c.succeeded)
+	succeeded, isFull, err := readLastSeen(conn, table, c.succeeded)
 	if err != nil {
 		return nil, err
 	}
@@ -81,10 +82,10 @@ func (d *Dataplane) readLost(c pathCheck) (map[mark]time.Time, error) {
 }
 
 // readLastSeen returns when the rules last recorded each key in s.
-func (d *Dataplane) readLastSeen(s *nft.Set) (seen map[mark]time.Time, isFull bool, err error) {
+func readLastSeen(conn *nl.Conn, table nft.Table, s *nft.Set) (seen map[mark]time.Time, isFull bool, err error) {
 	seen = map[mark]time.Time{}
 	now, elements := time.Now(), 0
-	err = d.layout.table.Elements(d.reads, s, func(e nft.Element) {
+	err = table.Elements(conn, s, func(e nft.Element) {
 		elements++
 		key := markOf(e.Key).withoutState()
 		seen[key] = latest(seen[key], now.Add(e.Expires-pathTimeout))
@@ -108,7 +109,7 @@ var _ dataplane.PathMonitor = (*Dataplane)(nil)
 // It implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools with the
 // same targets and balancing settings get the same result.
 func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
-	dropped, err := d.readLost(d.layout.forward)
+	dropped, err := d.layout.forward.readLost(d.conns.reads, d.layout.table)
 	if err != nil {
 		return nil, err
 	}
@@ -117,12 +118,12 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 	for key := range dropped {
 		faults[key] = dataplane.ForwardDropped
 	}
-	for m, ports := range d.sourcePorts.Load().byMark {
+	for m, ports := range d.limiter.sourcePorts.Load().byMark {
 		if ports >= d.layout.sourcePorts.exhaustedAt() {
 			faults[m] = dataplane.SourcePortsExhausted
 		}
 	}
-	forwarding, err := d.ns.sysctls(forwarding4, forwarding6)
+	forwarding, err := d.conns.ns.sysctls(forwarding4, forwarding6)
 	if err != nil {
 		return nil, err
 	}
@@ -131,28 +132,28 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 	defer d.mu.Unlock()
 	out := map[dataplane.PoolRef]dataplane.PathFault{}
 	for m, fault := range faults {
-		if s := d.byMark[m]; s != nil {
+		if s := d.model.slotTables.byMark[m]; s != nil {
 			for p := range s.pools {
 				out[dataplane.PoolRef{Tenant: s.key.Tenant, Pool: p.p.ID}] = fault
 			}
 		}
 	}
 	if forwarding[forwarding4] == "0" {
-		d.addForwardingFaults(out, d.layout.v4)
+		d.model.addForwardingFaults(out, d.layout.v4)
 	}
 	if forwarding[forwarding6] == "0" {
-		d.addForwardingFaults(out, d.layout.v6)
+		d.model.addForwardingFaults(out, d.layout.v6)
 	}
 	return out, nil
 }
 
 // addForwardingFaults adds the pools of an IP family that the host has stopped forwarding.
-func (d *Dataplane) addForwardingFaults(faults map[dataplane.PoolRef]dataplane.PathFault, of *family) {
-	if d.forwardingDisabled[of] != "" {
+func (m *tableModel) addForwardingFaults(faults map[dataplane.PoolRef]dataplane.PathFault, of *family) {
+	if m.forwardingDisabled[of] != "" {
 		return // Forwarding was never enabled, so the frontends are rejected.
 	}
-	for id, f := range d.frontends {
-		if d.layout.familyOf(id.Address) != of {
+	for id, f := range m.frontends {
+		if m.layout.familyOf(id.Address) != of {
 			continue
 		}
 		for _, p := range f.pools {

@@ -6,7 +6,6 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/util/wake"
 	"golang.org/x/sys/unix"
 )
 
@@ -38,7 +37,7 @@ func (l *layout) reusedPortChain() nft.Chain {
 func (d *Dataplane) flushReusedPorts() {
 	var marks []mark
 	// checkDrift reports and repairs a table that cannot be read.
-	_ = d.layout.table.Elements(d.reads, d.layout.reused, func(e nft.Element) { marks = append(marks, markOf(e.Key)) })
+	_ = d.layout.table.Elements(d.conns.reads, d.layout.reused, func(e nft.Element) { marks = append(marks, markOf(e.Key)) })
 	if len(marks) == 0 {
 		return
 	}
@@ -46,11 +45,11 @@ func (d *Dataplane) flushReusedPorts() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, m := range marks {
-		if sp := d.byMark[m.withoutState()]; sp != nil {
+		if sp := d.model.slotTables.byMark[m.withoutState()]; sp != nil {
 			d.drains.flushes[flush{tag: sp.tag}] = 0
 		}
 	}
-	wake.Signal(d.scanRequests)
+	d.drains.requestScan()
 }
 
 // hasFailedTarget reports whether the target of f is unhealthy or was removed, and gets no new connections.
@@ -59,7 +58,7 @@ func (s *scan) hasFailedTarget(f *flow, sp *slotTable) bool {
 	failed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: sp.mark, tag: sp.tag, address: a}]
 	if s.fullScan && sp.group != nil { // The target may have failed while no proxy ran.
 		_, configured := sp.group.addresses[a]
-		failed = failed || !configured || s.d.health.Status(sp.key.Check, a) == lb.Unhealthy
+		failed = failed || !configured || s.model.slotTables.health.Status(sp.key.Check, a) == lb.Unhealthy
 	}
 	return failed && !slices.Contains(sp.have, a)
 }
@@ -69,7 +68,7 @@ func (s *scan) hasFailedTarget(f *flow, sp *slotTable) bool {
 func (s *scan) avoidFailedTarget(f *flow, sp *slotTable) (deleted bool) {
 	switch {
 	case f.mark.isReused() && slices.Contains(sp.have, f.target.Addr()):
-		s.toUnmark = append(s.toUnmark, f.clone()) // The target has recovered.
+		s.queue.toUnmark = append(s.queue.toUnmark, f.clone()) // The target has recovered.
 		return false
 	case f.mark.isReused():
 	case !s.hasFailedTarget(f, sp):
@@ -78,34 +77,21 @@ func (s *scan) avoidFailedTarget(f *flow, sp *slotTable) (deleted bool) {
 		// A target that fails its health check may still serve its open connections. Deleting the entry of
 		// a closed one could hit a new connection that has reused the port since the dump.
 		if f.mark&markTargetFailed == 0 {
-			s.toMark = append(s.toMark, f.clone())
+			s.queue.toMark = append(s.queue.toMark, f.clone())
 		}
 		return false
 	}
 
-	s.toDelete = append(s.toDelete, f.clone())
+	s.queue.toDelete = append(s.queue.toDelete, f.clone())
 	return true
 }
 
 // avoidDrainingTarget keeps a new connection from reviving the closed entry f. A drain does not wait
 // for such an entry, so its target can stop before the entry expires.
 func (s *scan) avoidDrainingTarget(f *flow, sp *slotTable) {
-	target := s.d.drains.drainingTargets[drainingTargetKey{sp.tag, f.target.Addr()}]
-	route := s.d.drains.drainingRoutes[drainingRouteKey{f.socket(), sp.tag, f.target.Port()}]
+	target := s.drains.targets[drainingTargetKey{sp.tag, f.target.Addr()}]
+	route := s.drains.routes[drainingRouteKey{f.socket(), sp.tag, f.target.Port()}]
 	if !f.closeInitiated && (target != nil || route != nil) {
-		s.toMark = append(s.toMark, f.clone())
-	}
-}
-
-// writeFailureMarks sets markTargetFailed to value in the entries of flows. It stops at the time end.
-func (s *scan) writeFailureMarks(flows []flow, value mark, end time.Time) {
-	for _, f := range flows {
-		if s.shouldStop(end) {
-			return
-		}
-		mask := markTargetFailed | f.mark&markClientReset
-		if err := f.setMark(s.d.flows, mask, value, replaceWhenClosed()); err != nil {
-			s.d.log.Warn("failed to mark conntrack entry", "client", f.client.String(), "err", err)
-		}
+		s.queue.toMark = append(s.queue.toMark, f.clone())
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -18,17 +16,16 @@ func TestZeroCountRequiresCompleteScan(t *testing.T) {
 	key := drainingTargetKey{address: targetID.Address}
 	at := drainingRouteKey{socket: lb.Socket{Address: netip.MustParseAddr("198.51.100.1"), Protocol: lb.TCP, Port: 80}}
 	frontend := lb.FrontendID{Address: at.socket.Address, Port: 80}
-	d := &Dataplane{drains: newDrainState(), byMark: map[mark]*slotTable{}, changed: make(chan struct{}, 1)}
-	d.direct = direct.New(direct.Options{})
-	d.observation.Store(&dataplane.Observation{})
-	d.drains.drainingTargets[key] = &drainingTarget{tenant: "t", target: targetID, since: now}
-	d.drains.drainingRoutes[at] = &drainingRoute{drainingRouteKey: at, id: frontend, since: now}
+	model := newEmptyModel()
+	drains := newDrainTracker(model.vips, nil)
+	drains.targets[key] = &drainingTarget{tenant: "t", target: targetID, since: now}
+	drains.routes[at] = &drainingRoute{drainingRouteKey: at, id: frontend, since: now}
 	free := &slotTable{mark: markBase}
-	d.byMark[free.mark] = free
-	d.publish()
+	model.slotTables.byMark[free.mark] = free
+	drains.publish(model)
 	expectCount := func(when string, want int64) {
 		t.Helper()
-		o := d.Observe()
+		o := drains.observation.Load()
 		if n := o.Draining["t"][targetID]; n != want {
 			t.Errorf("%s: got %d target connections, want %d", when, n, want)
 		}
@@ -37,7 +34,11 @@ func TestZeroCountRequiresCompleteScan(t *testing.T) {
 		}
 	}
 	runScan := func(n int64, interrupted bool) scanResult {
-		s := &scan{d: d, now: now, incompleteDump: interrupted, drainingTargets: map[drainingTargetKey]int64{key: n}, drainingRoutes: map[drainingRouteKey]int64{at: n}, perMark: map[mark]int64{free.mark: n}}
+		s := newScan(now, model, drains, nil, nil)
+		s.incompleteDump = interrupted
+		s.drainingTargets[key] = n
+		s.drainingRoutes[at] = n
+		s.perMark[free.mark] = n
 		return s.finish()
 	}
 	expectCount("before the first scan", 1)

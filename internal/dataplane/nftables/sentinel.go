@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"runtime"
@@ -29,59 +30,69 @@ const (
 // data plane creates a sentinel for each Pod in use, and deletes the Pod's flows when the sentinel disappears.
 type sentinel struct{ nodePort, pod netip.AddrPort }
 
-// sentinels holds the time at which each sentinel was last renewed.
-type sentinels map[sentinel]time.Time
+// sentinelWatcher owns the sentinels that this process has created. It runs on a goroutine of its own,
+// and shares no state.
+type sentinelWatcher struct {
+	log  *slog.Logger
+	conn conntrackWriter
+	// known holds the time at which each sentinel was last renewed.
+	known map[sentinel]time.Time
+}
 
-// watchSentinels runs until the data plane is closed.
-func (d *Dataplane) watchSentinels() {
+func newSentinelWatcher(log *slog.Logger, conn conntrackWriter) *sentinelWatcher {
+	return &sentinelWatcher{log: log, conn: conn, known: map[sentinel]time.Time{}}
+}
+
+// run checks the sentinels of the flows that listFlows returns, until done is closed.
+func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func() (map[sentinel][]flow, error)) {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
-	known := sentinels{}
 	errorLog := rate.Sometimes{Interval: time.Minute}
 	pause := sentinelInterval
 	for {
 		select {
-		case <-d.done:
+		case <-done:
 			return
 		case <-time.After(pause):
 		}
 
 		began := threadCPUTime()
-		if err := d.checkSentinels(known); err != nil {
-			errorLog.Do(func() { d.log.Warn("failed to check the UDP flows to local node ports", "err", err) })
+		inUse, err := listFlows()
+		if err == nil {
+			err = w.check(inUse)
+		}
+		if err != nil {
+			errorLog.Do(func() { w.log.Warn("failed to check the UDP flows to local node ports", "err", err) })
 		}
 		pause = max(sentinelInterval, sentinelPauseFactor*(threadCPUTime()-began))
 		pause = min(pause, sentinelTimeout/4)
 	}
 }
 
-func (d *Dataplane) checkSentinels(known sentinels) error {
-	inUse, err := d.flowsBySentinel()
-	if err != nil {
-		return err
-	}
-	maps.DeleteFunc(known, func(_ sentinel, renewed time.Time) bool { return time.Since(renewed) >= sentinelTimeout })
+// check creates or renews the sentinels in use, and deletes the flows of those that have disappeared.
+func (w *sentinelWatcher) check(inUse map[sentinel][]flow) error {
+	maps.DeleteFunc(w.known, func(_ sentinel, renewed time.Time) bool { return time.Since(renewed) >= sentinelTimeout })
 
 	var errs []error
 	for s, flows := range inUse {
 		now := time.Now()
-		_, created := known[s]
-		err := s.renew(d.evictions)
+		_, created := w.known[s]
+		err := s.renew(w.conn)
 		if errors.Is(err, unix.ENOENT) {
 			if created {
 				for _, f := range flows {
-					errs = append(errs, f.delete(d.evictions))
+					errs = append(errs, f.delete(w.conn))
 				}
-				delete(known, s)
+				delete(w.known, s)
 				continue
 			}
-			err = s.create(d.evictions)
+			err = s.create(w.conn)
 		}
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		known[s] = now
+		w.known[s] = now
 	}
 	return errors.Join(errs...)
 }
@@ -93,17 +104,17 @@ func (d *Dataplane) flowsBySentinel() (map[sentinel][]flow, error) {
 	filter.U32(ctaMarkMask, uint32(markMask|markDelegated))
 
 	flows := map[sentinel][]flow{}
-	targets := &scan{d: d}
+	targets := newScan(time.Now(), d.model, d.drains, d.addresses, &d.silence)
 	visit := func(f *flow) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if sp := d.byMark[f.mark.withoutState()]; sp != nil {
+		if sp := d.model.slotTables.byMark[f.mark.withoutState()]; sp != nil {
 			s := sentinel{nodePort: targets.delegatedTarget(f, sp), pod: f.replySource}
 			flows[s] = append(flows[s], f.clone())
 		}
 	}
 	for f := range d.familiesWithUDP() {
-		err := dumpFiltered(d.flows, f.Family, filter, visit)
+		err := dumpFiltered(d.conns.flows, f.Family, filter, visit)
 		if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 			return nil, err
 		}
@@ -115,7 +126,7 @@ func (d *Dataplane) familiesWithUDP() map[*family]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	families := map[*family]bool{}
-	for at := range d.sockets {
+	for at := range d.model.sockets {
 		if at.Protocol == lb.UDP {
 			families[d.layout.familyOf(at.Address)] = true
 		}
@@ -126,20 +137,20 @@ func (d *Dataplane) familiesWithUDP() map[*family]bool {
 // client returns a source that makes both directions of the entry unique.
 func (s sentinel) client() netip.AddrPort { return netip.AddrPortFrom(s.pod.Addr(), s.nodePort.Port()) }
 
-func (s sentinel) create(c *nl.Conn) error {
+func (s sentinel) create(c conntrackWriter) error {
 	var a nl.Attrs
 	a.Bytes(ctaTupleReply|unix.NLA_F_NESTED, nl.Tuple(unix.IPPROTO_UDP, s.pod, s.client()))
 	return s.write(c, unix.NLM_F_CREATE, a)
 }
 
 // renew returns ENOENT if the entry does not exist.
-func (s sentinel) renew(c *nl.Conn) error {
+func (s sentinel) renew(c conntrackWriter) error {
 	var a nl.Attrs
 	a.U32(ctaStatus, statusConfirmed|statusAssured) // A full table evicts the entries that are not assured.
 	return s.write(c, 0, a)
 }
 
-func (s sentinel) write(c *nl.Conn, flags uint16, a nl.Attrs) error {
+func (s sentinel) write(c conntrackWriter, flags uint16, a nl.Attrs) error {
 	family := byte(unix.AF_INET6)
 	if s.pod.Addr().Is4() {
 		family = unix.AF_INET

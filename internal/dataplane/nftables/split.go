@@ -48,26 +48,6 @@ func (r *route) split(f *frontend) {
 	}
 }
 
-// recoverBackends derives the backends of a route that was read from the kernel.
-func (d *Dataplane) recoverBackends(r *route) {
-	if r.mark == markForKubeProxy {
-		return
-	}
-	buckets := r.buckets
-	if buckets == nil {
-		buckets = []bucket{{r.mark, r.port}}
-	}
-	for _, b := range buckets {
-		found := backend{bucket: b}
-		if g := d.byMark[b.mark]; g != nil {
-			found.tag = g.tag
-		}
-		if b.port != 0 && !slices.Contains(r.backends, found) {
-			r.backends = append(r.backends, found)
-		}
-	}
-}
-
 func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
 	o := owner{socket: s}
 	for i := range max(len(want), len(have)) {

@@ -5,17 +5,18 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
 
 // flushChangedRoutes schedules conntrack scans for the port changes that affect existing flows.
-func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
+func (d *drainTracker) flushChangedRoutes(replaced replacedState) {
 	for _, s := range replaced.sockets {
 		old, udp := replaced.routes[s], s.key.Protocol == lb.UDP
 		// A host can have many TCP entries, so search them only once, after the proxy starts.
-		if s.have != nil && (udp && old == nil || d.drains.fullScan) {
-			d.drains.flushes[flush{opened: s.key}] = 0
+		if s.have != nil && (udp && old == nil || d.fullScan) {
+			d.flushes[flush{opened: s.key}] = 0
 		}
 		if old == nil {
 			continue
@@ -23,7 +24,7 @@ func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 		newSources := s.have != nil && s.have.sources != nil && s.have.sources != old.sources
 		if newSources || udp && (!old.equal(s.have) || !slices.Equal(old.backends, s.have.backends)) {
 			for _, b := range old.backends {
-				d.drains.flushes[flush{tag: b.tag}] = 0
+				d.flushes[flush{tag: b.tag}] = 0
 			}
 		}
 	}
@@ -31,20 +32,20 @@ func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 
 // queueUntranslated queues the deletion of UDP flows and TCP handshakes that started before their
 // port was served. They bypass the NAT rules for as long as the client keeps sending.
-func (s *scan) queueUntranslated() (err error) {
+func (s *scan) queueUntranslated(conn *nl.Conn) (err error) {
 	type filter struct{ family, protocol byte }
 	filters := map[filter]bool{}
 	for f := range s.flushes {
 		if protocol, ok := map[lb.Protocol]byte{lb.UDP: unix.IPPROTO_UDP, lb.TCP: unix.IPPROTO_TCP}[f.opened.Protocol]; ok && f.opened.Address.IsValid() {
-			filters[filter{s.d.layout.familyOf(f.opened.Address).Family, protocol}] = true
+			filters[filter{s.model.layout.familyOf(f.opened.Address).Family, protocol}] = true
 		}
 	}
 	for by := range filters {
-		err = errors.Join(err, dumpProtocolFlows(s.d.flows, by.family, by.protocol, func(f *flow) {
+		err = errors.Join(err, dumpProtocolFlows(conn, by.family, by.protocol, func(f *flow) {
 			unanswered := f.protocol == unix.IPPROTO_UDP || f.state <= tcpSynSent
 			isUntranslated := !f.mark.isFairlead() && f.mark != markForKubeProxy
 			if f.protocol == by.protocol && unanswered && isUntranslated && s.flushes[flush{opened: f.socket()}] {
-				s.toDelete = append(s.toDelete, f.clone())
+				s.queue.toDelete = append(s.queue.toDelete, f.clone())
 			}
 		}))
 	}
@@ -53,8 +54,8 @@ func (s *scan) queueUntranslated() (err error) {
 
 // isMisrouted reports whether UDP flow f, which slot table sp routed, contradicts the current
 // configuration. A flow may stay on a draining target.
-func (d *Dataplane) isMisrouted(f *flow, sp *slotTable) bool {
-	s := d.sockets[f.socket()]
+func (m *tableModel) isMisrouted(f *flow, sp *slotTable) bool {
+	s := m.sockets[f.socket()]
 	if s == nil {
 		return true
 	}
@@ -62,22 +63,22 @@ func (d *Dataplane) isMisrouted(f *flow, sp *slotTable) bool {
 	if !ok || (b.mark^f.mark)&markPreserveSource != 0 {
 		return true
 	}
-	current, a := d.byMark[b.mark], f.target.Addr()
+	current, a := m.slotTables.byMark[b.mark], f.target.Addr()
 	if current == nil || current.group == nil { // The kernel rejected an update of this port.
 		return false
 	}
 	_, configured := current.group.addresses[a]
-	return !configured || d.health.Status(current.key.Check, a) == lb.Unhealthy && !slices.Contains(current.have, a)
+	return !configured || m.slotTables.health.Status(current.key.Check, a) == lb.Unhealthy && !slices.Contains(current.have, a)
 }
 
 // isForbidden reports whether the source ranges or the tenant's Permission exclude connection f.
 // c and l are the drains of its route and its target, and may be nil.
-func (d *Dataplane) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *drainingTarget) bool {
+func (m *tableModel) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *drainingTarget) bool {
 	var front *frontend
 	if c != nil {
-		front = d.frontends[c.id]
-	} else if s := d.sockets[f.socket()]; s != nil {
-		front = d.frontends[s.frontend()]
+		front = m.frontends[c.id]
+	} else if s := m.sockets[f.socket()]; s != nil {
+		front = m.frontends[s.frontend()]
 	}
 	if front != nil && !front.f.AllowsClient(f.client.Addr()) {
 		return true
@@ -85,11 +86,11 @@ func (d *Dataplane) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *dra
 	if c != nil && c.successor != nil && !c.successor.AllowsClient(f.client.Addr()) {
 		return true
 	}
-	if c == nil && l == nil || d.config == nil {
+	if c == nil && l == nil || m.config == nil {
 		return false
 	}
 	tenant, _, _ := strings.Cut(sp.comment, " ") // Unlike sp.key, the comment survives a restart.
-	p := d.config.Permissions[lb.TenantID(tenant)]
+	p := m.config.Permissions[lb.TenantID(tenant)]
 	if c != nil && !p.AllowsFrontend(c.class, front == nil) {
 		return true
 	}

@@ -113,9 +113,9 @@ type poolKey struct {
 
 type pool struct {
 	p *lb.Pool
-	// targetPort is the pool's entry in the target_ports set, or nil if the pool does not preserve
+	// targetPort is the pool's element in the target_ports set, or 0 if the pool does not preserve
 	// source IPs.
-	targetPort *targetPort
+	targetPort uint16
 	slotTable  *slotTable
 	frontends  map[lb.FrontendID]*frontend
 }
@@ -165,28 +165,12 @@ type socket struct {
 	// externalOwner replaces owner for a socket in lb.Frontend.External.
 	externalOwner lb.FrontendID
 	want, have    *route
-	// refs and hostRefs are 1 if this socket is counted in address.refs and address.hostRefs
-	// respectively, and 0 otherwise.
+	// refs and hostRefs are 1 if this socket is included in the counts of the same name in
+	// tableModel.vips, and 0 otherwise.
 	refs, hostRefs int
 }
 
 func (s *socket) frontend() lb.FrontendID { return cmp.Or(s.owner, s.externalOwner) }
-
-// address is a reference-counted load balancer address (VIP) or target address.
-type address struct {
-	addr netip.Addr
-	// refs counts the uses that need the address in its nftables set, and hostRefs counts those that
-	// need it assigned to a host interface.
-	refs, hostRefs int
-	have           bool
-}
-
-// targetPort is a reference-counted element of the target_ports set.
-type targetPort struct {
-	port uint16
-	refs int
-	have bool
-}
 
 func idOf(comment string, s lb.Socket) lb.FrontendID {
 	tenant, name, _ := strings.Cut(comment, "/")
@@ -293,12 +277,4 @@ func (s *socket) appendDiff(c *change, l *layout) {
 			c.addIdleTimeout(f.idleTimeouts, o, key, want.idle)
 		}
 	}
-}
-
-func (t *targetPort) appendDiff(c *change, l *layout) {
-	c.update(l.targetPorts, targetPortKey(t.port), t.have, t.refs > 0)
-}
-
-func (a *address) appendDiff(c *change, s *nft.Set) {
-	c.update(s, a.addr.AsSlice(), a.have, a.refs > 0)
 }

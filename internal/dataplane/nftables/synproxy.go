@@ -3,11 +3,13 @@ package nftables
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
@@ -40,14 +42,23 @@ const (
 //
 // The rules have a table of their own that exists only during a flood, so they cost nothing otherwise.
 // The table is the only record of the protected ports.
+//
+// It runs on the limiter's goroutine. Other goroutines may only call protectedPorts.
 type synProxy struct {
-	d      *Dataplane
-	layout *layout
-	sets   map[*family]synProxySets
+	log  *slog.Logger
+	conn *nl.Conn
+	ns   *namespace
+	// serves reports whether a load balancer uses a port.
+	serves func(lb.Socket) bool
+	// main describes the main table, and layout that of the SYN proxy.
+	main, layout *layout
+	sets         map[*family]synProxySets
 	// mayExist is false if the table is known not to exist.
 	mayExist bool
 	// isSupported tests the kernel at the first flood.
 	isSupported func() bool
+	// protected holds the ports that the table had after the last sync.
+	protected atomic.Pointer[[]lb.Socket]
 }
 
 // synProxySets holds the sets of one IP family. Each has an element for every protected port.
@@ -68,15 +79,19 @@ type protectedPort struct {
 
 func synProxyTable(main nft.Table) nft.Table { return inetTable(main.Name + "_synproxy") }
 
-func newSYNProxy(d *Dataplane) *synProxy {
+func newSYNProxy(log *slog.Logger, main *layout, conns *connections, serves func(lb.Socket) bool) *synProxy {
 	p := &synProxy{
-		d:           d,
-		layout:      &layout{table: synProxyTable(d.layout.table)},
+		log:         log,
+		conn:        conns.counts,
+		ns:          conns.ns,
+		serves:      serves,
+		main:        main,
+		layout:      &layout{table: synProxyTable(main.table)},
 		sets:        map[*family]synProxySets{},
 		mayExist:    true,
-		isSupported: sync.OnceValue(func() bool { return d.mayHave(d.counts, feature.SYNProxy) }),
+		isSupported: sync.OnceValue(func() bool { return mayHave(log, conns.counts, feature.SYNProxy) }),
 	}
-	for _, f := range d.layout.families() {
+	for _, f := range main.families() {
 		ports := func(name string, timeout time.Duration) *nft.Set {
 			return p.layout.add(&nft.Set{
 				Name:    name + f.Suffix,
@@ -116,7 +131,7 @@ func (p *synProxy) chains() []nft.Chain {
 	isMarked := hasPacketMark(netfilter.PacketMarkSYNProxy)
 	proxy := nft.SYNProxy(synProxyMSS)
 
-	for _, f := range p.d.layout.families() {
+	for _, f := range p.main.families() {
 		sets := p.sets[f]
 		untrackSYNs.Add(isInitialSYN(), f.SocketIn(sets.syns), nft.NoTrack())
 		markACKs.Add(hasNoConnection, isPlainACK, f.SocketIn(sets.cookies), setMark)
@@ -142,7 +157,7 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 		return nil
 	}
 
-	handle, err := p.layout.table.Handle(p.d.counts)
+	handle, err := p.layout.table.Handle(p.conn)
 	if err != nil {
 		return fmt.Errorf("looking up nftables table inet %s: %w", p.layout.table.Name, err)
 	}
@@ -159,7 +174,7 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 	case !exists && len(renew) > 0:
 		err = p.createTable()
 	case exists && len(ports)+len(renew) == 0:
-		err = p.layout.table.Purge(p.d.counts)
+		err = p.layout.table.Purge(p.conn)
 	}
 	if err != nil {
 		return err
@@ -172,7 +187,16 @@ func (p *synProxy) sync(flooded []lb.Socket) error {
 	for _, at := range renew {
 		ports[at] = protectedPort{remaining: synProxyTimeout}
 	}
-	p.d.metrics.setFloodedPorts(slices.Collect(maps.Keys(ports)))
+	protected := slices.Collect(maps.Keys(ports))
+	p.protected.Store(&protected)
+	return nil
+}
+
+// protectedPorts returns the ports that were protected after the last sync.
+func (p *synProxy) protectedPorts() []lb.Socket {
+	if ports := p.protected.Load(); ports != nil {
+		return *ports
+	}
 	return nil
 }
 
@@ -180,7 +204,7 @@ func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	ports := map[lb.Socket]protectedPort{}
 	var errs []error
 	readSet := func(s *nft.Set, update func(*protectedPort, nft.Element)) {
-		errs = append(errs, p.layout.table.Elements(p.d.counts, s, func(e nft.Element) {
+		errs = append(errs, p.layout.table.Elements(p.conn, s, func(e nft.Element) {
 			at, _ := nft.DecodeSocket(e.Key)
 			port := ports[at]
 			update(&port, e)
@@ -207,13 +231,13 @@ func (p *synProxy) portsToRenew(ports map[lb.Socket]protectedPort, flooded []lb.
 	var renew []lb.Socket
 	for at, port := range ports {
 		isDue := port.remaining > 0 && port.remaining < synProxyTimeout/2
-		if isDue && port.syns >= port.opened+unansweredCookies && p.d.serves(at) {
+		if isDue && port.syns >= port.opened+unansweredCookies && p.serves(at) {
 			renew = append(renew, at)
 		}
 	}
 
 	for _, at := range flooded {
-		if ports[at].remaining == 0 && p.d.serves(at) && p.isSupported() && p.hasRoute(at) {
+		if ports[at].remaining == 0 && p.serves(at) && p.isSupported() && p.hasRoute(at) {
 			renew = append(renew, at)
 		}
 	}
@@ -223,7 +247,7 @@ func (p *synProxy) portsToRenew(ports map[lb.Socket]protectedPort, flooded []lb.
 // hasRoute reports whether the host has a route to a load balancer address. Without one, the kernel
 // discards a SYN before the SYN proxy sees it. Connecting a UDP socket sends no packet.
 func (p *synProxy) hasRoute(at lb.Socket) bool {
-	err := p.d.ns.do(func() error {
+	err := p.ns.do(func() error {
 		c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.Address, at.Port)))
 		if err != nil {
 			return err
@@ -236,7 +260,7 @@ func (p *synProxy) hasRoute(at lb.Socket) bool {
 func (p *synProxy) createTable() error {
 	b := &nl.Batch{}
 	p.layout.table.Create(b, p.layout.sets, p.chains())
-	if err := p.d.counts.Commit(b); err != nil {
+	if err := p.conn.Commit(b); err != nil {
 		return fmt.Errorf("creating nftables table inet %s: %w", p.layout.table.Name, err)
 	}
 	return nil
@@ -251,7 +275,7 @@ func (p *synProxy) renew(ports []lb.Socket, existing map[lb.Socket]protectedPort
 
 	c := newChange(p.layout)
 	for _, at := range ports {
-		sets := p.sets[p.d.layout.familyOf(at.Address)]
+		sets := p.sets[p.main.familyOf(at.Address)]
 		key := nft.SocketKey(at)
 		port, hasCookies := existing[at]
 		if hasCookies {
@@ -261,20 +285,12 @@ func (p *synProxy) renew(ports []lb.Socket, existing map[lb.Socket]protectedPort
 			c.delete(sets.syns, owner{}, key)
 			c.delete(sets.opened, owner{}, key)
 		} else {
-			p.d.log.Warn("answering a SYN flood with SYN cookies", "address", at.Address, "port", at.Port)
+			p.log.Warn("answering a SYN flood with SYN cookies", "address", at.Address, "port", at.Port)
 		}
 
 		for _, s := range []*nft.Set{sets.syns, sets.opened, sets.cookies} {
 			c.add(s, owner{}, key, nil, "")
 		}
 	}
-	return c.commit(p.d.counts)
-}
-
-// serves reports whether a load balancer uses the port.
-func (d *Dataplane) serves(at lb.Socket) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	s := d.sockets[at]
-	return s != nil && s.have != nil
+	return c.commit(p.conn)
 }

@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"net/netip"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,7 +13,8 @@ func TestSYNProxyRenewsProtectionOnlyWhileFloodContinues(t *testing.T) {
 	const due = synProxyTimeout/2 - time.Second
 	served := lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 443}
 	removed := lb.Socket{Address: served.Address, Protocol: lb.TCP, Port: 80}
-	p := &synProxy{d: &Dataplane{sockets: map[lb.Socket]*socket{served: {have: &route{}}}}}
+	model := &tableModel{sockets: map[lb.Socket]*socket{served: {have: &route{}}}}
+	p := &synProxy{serves: sharedTable{mu: &sync.Mutex{}, model: model}.serves}
 
 	for name, c := range map[string]struct {
 		at      lb.Socket

@@ -11,8 +11,8 @@ import (
 )
 
 func TestLongestIdleTimeoutFitsInConntrack(t *testing.T) {
-	d := &Dataplane{hasTimeouts: true}
-	got := d.idleTimeoutOf(&lb.Frontend{ID: lb.FrontendID{Protocol: lb.TCP}, IdleTimeout: 720 * time.Hour})
+	l := &layout{hasTimeouts: true}
+	got := l.idleTimeoutOf(&lb.Frontend{ID: lb.FrontendID{Protocol: lb.TCP}, IdleTimeout: 720 * time.Hour})
 	if got.seconds == 0 || got.seconds > math.MaxInt32/1000 {
 		t.Errorf("got %d seconds, want between 1 and %d", got.seconds, math.MaxInt32/1000)
 	}
@@ -21,12 +21,14 @@ func TestLongestIdleTimeoutFitsInConntrack(t *testing.T) {
 func TestDrainKeepsHandshakesWithReusedAddress(t *testing.T) {
 	to := netip.MustParseAddrPort("10.0.0.1:80")
 	for wantDeleted, serving := range [][]netip.Addr{{to.Addr()}, nil} {
-		d := &Dataplane{drains: newDrainState(), byMark: map[mark]*slotTable{markBase: {have: serving}}}
-		d.drains.drainingTargets[drainingTargetKey{address: to.Addr()}] = &drainingTarget{}
-		s := &scan{d: d, now: time.Now(), perMark: map[mark]int64{}, drainingTargets: map[drainingTargetKey]int64{}}
+		model := newEmptyModel()
+		model.slotTables.byMark[markBase] = &slotTable{have: serving}
+		drains := newDrainTracker(model.vips, nil)
+		drains.targets[drainingTargetKey{address: to.Addr()}] = &drainingTarget{}
+		s := newScan(time.Now(), model, drains, nil, &silenceTracker{})
 		s.visit(&flow{protocol: unix.IPPROTO_TCP, state: tcpSynSent, mark: markBase, replySource: to, target: to})
-		if len(s.toDelete) != wantDeleted {
-			t.Errorf("with serving targets %v: deleted %d entries, want %d", serving, len(s.toDelete), wantDeleted)
+		if len(s.queue.toDelete) != wantDeleted {
+			t.Errorf("with serving targets %v: deleted %d entries, want %d", serving, len(s.queue.toDelete), wantDeleted)
 		}
 	}
 }

@@ -80,12 +80,11 @@ type localTargets struct {
 // kube-proxy on this host. Conntrack records only the Pod that kube-proxy chose, but drains are
 // tracked by node.
 func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
-	d := s.d
 	if s.local == nil {
 		s.local = &localTargets{ports: map[drainingRouteKey]uint16{}}
-		host, err := d.listHostAddresses()
+		host, err := s.addresses.list()
 		if err != nil {
-			d.log.Warn("failed to list the host's addresses", "err", err)
+			s.model.log.Warn("failed to list the host's addresses", "err", err)
 			s.incompleteDump = true
 		}
 		for a, assigned := range host {
@@ -93,12 +92,12 @@ func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 				s.local.addresses = append(s.local.addresses, a)
 			}
 		}
-		for k := range d.drains.drainingRoutes {
+		for k := range s.drains.routes {
 			s.local.ports[drainingRouteKey{k.socket, k.tag, 0}] = k.port
 		}
 	}
 	port := s.local.ports[drainingRouteKey{f.socket(), sp.tag, 0}]
-	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil {
+	if socket := s.model.sockets[f.socket()]; socket != nil && socket.have != nil {
 		for _, b := range socket.have.backends {
 			// Just after a change of the node port, assume that a UDP flow uses the old one, so that it moves.
 			if b.tag == sp.tag && (port == 0 || f.protocol != unix.IPPROTO_UDP) {
@@ -107,7 +106,7 @@ func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 		}
 	}
 	for _, a := range s.local.addresses {
-		_, target := d.drains.drainingTargets[drainingTargetKey{sp.tag, a}]
+		_, target := s.drains.targets[drainingTargetKey{sp.tag, a}]
 		if !target && sp.group != nil {
 			_, target = sp.group.addresses[a]
 		}

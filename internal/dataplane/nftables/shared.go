@@ -1,0 +1,46 @@
+package nftables
+
+import (
+	"sync"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// sharedTable gives the limiter's goroutine access to the main table. Each method holds Dataplane.mu
+// for its duration.
+type sharedTable struct {
+	mu     *sync.Mutex
+	model  *tableModel
+	kernel *kernelTable
+}
+
+// config returns the last applied configuration, or nil if there is none.
+func (t sharedTable) config() *lb.Config {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.model.config
+}
+
+func (t sharedTable) tenantsByMark() map[mark]lb.TenantID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	out := make(map[mark]lb.TenantID, len(t.model.slotTables.byMark))
+	for m, s := range t.model.slotTables.byMark {
+		out[m] = s.key.Tenant
+	}
+	return out
+}
+
+// serves reports whether a load balancer uses the port.
+func (t sharedTable) serves(at lb.Socket) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.model.sockets[at]
+	return s != nil && s.have != nil
+}
+
+func (t sharedTable) commit(c *change) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.kernel.commit(c)
+}
