@@ -23,10 +23,13 @@ func TestLimiterReportsUsageAndDirectRefusals(t *testing.T) {
 	l.counted, l.took = time.Now(), time.Second
 	l.blocked = map[mark]uint64{}
 
-	if err := l.limitTenants(webConfig(), 10, capacity); err != nil {
-		t.Fatal(err)
-	}
+	// The count of package direct is cumulative, so further steps must not add it again.
 	refused["acme"] = direct.TenantCounts{Limited: 3}
+	for range 2 {
+		if err := l.limitTenants(webConfig(), 10, capacity); err != nil {
+			t.Fatal(err)
+		}
+	}
 	if got := l.usage()["acme"]; got.Open != 5 || got.Rejected != 3 {
 		t.Errorf("got %+v, want 5 open and 3 rejected connections", got)
 	}

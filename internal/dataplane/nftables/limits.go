@@ -196,7 +196,12 @@ func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err er
 			return err
 		}
 	}
-	previous, usage, atLimit := l.usage(), make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
+
+	var previous map[lb.TenantID]dataplane.Usage
+	if last := l.lastUsage.Load(); last != nil {
+		previous = *last
+	}
+	usage, atLimit := make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
 	for id, t := range config.Tenants {
 		open := min(l.open[id], entries) // The count may be outdated.
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
