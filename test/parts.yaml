@@ -204,7 +204,7 @@ long:
   needs: [cluster-images, conntrack, curl]
   packages: [test/cluster]
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
-    internal/dataplane/resolve, internal/dataplane/dataplane.go, internal/cli, internal/model/diagnostic]
+    internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: Popular Ingresses, oauth2-proxy, migration from ingress-nginx and tenants' traffic metrics
   needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
@@ -310,4 +310,4 @@ long:
 - name: race
   about: The unit and integration tests, nftables and the demo's tour under the race detector; takes an hour
   function: race_all
-  covers: [internal/dataplane/nftables, internal/dataplane/dataplane.go, internal/proxy, internal/tunnel, internal/telemetry]
+  covers: [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry]

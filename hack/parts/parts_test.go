@@ -87,7 +87,7 @@ func exampleRepository() fstest.MapFS {
 		tableFile: file(`
 long:
 - {name: general, packages: [test/a], covers: [internal/proxy]}
-- {name: special, packages: [test/a], tests: Special, covers: [charts, docs/guide.md]}
+- {name: special, packages: [test/a], tests: Special, covers: [charts, pages/guide.md]}
 - {name: race, function: race_all}
 `),
 		"test/a/general_test.go": file("//go:build e2e || long\npackage a\nfunc TestMain() {}\nfunc TestGeneral() {}"),
@@ -103,8 +103,8 @@ func TestChangesSelectParts(t *testing.T) {
 		"internal/proxy/watch/watch.go": "general",
 		"internal/proxy/loop_test.go":   "",
 		"internal/proxytest/a.go":       "",
-		"docs/guide.md":                 "special",
-		"docs/other.md":                 "",
+		"pages/guide.md":                "special",
+		"pages/other.md":                "",
 		"test/a/special_test.go":        "special",
 		"test/a/helpers_test.go":        "general special",
 		"test/a/testdata/install.sh":    "general special",

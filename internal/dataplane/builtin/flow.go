@@ -185,7 +185,7 @@ func (d *Dataplane) failFlow(f *flow, err error) {
 // relayReplies forwards datagrams from the target to the client until the flow is idle or aborted.
 func (d *Dataplane) relayReplies(f *flow) {
 	defer d.running.Done()
-	if f.front.config.Load().pool.config.Load().TunnelEntry {
+	if f.front.config.Load().TunnelEntry {
 		d.tunnelFlows.Add(1)
 		defer d.tunnelFlows.Add(-1)
 	}

@@ -328,3 +328,22 @@ func TestFlowsEndWithClose(t *testing.T) {
 		t.Errorf("got %d flows after Close, want 0", n)
 	}
 }
+
+func TestShutdownDoesNotWaitForFlowsOfTunnelEntry(t *testing.T) {
+	dns, _, _ := udpService(t)
+	entry := dns
+	entry.name, entry.address = "entry", addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+	entry.front.TunnelEntry = true
+	p := start(t, Options{})
+	p.apply(dns, entry)
+
+	count := func(s service) int64 {
+		before, _ := p.CountConnections()
+		newUDPClient(t, s.address).mustQuery(t)
+		after, _ := p.CountConnections()
+		return after - before
+	}
+	if ordinary, tunneled := count(dns), count(entry); ordinary != 1 || tunneled != 0 {
+		t.Errorf("an ordinary flow counts as %d connections and that of an entry as %d, want 1 and 0", ordinary, tunneled)
+	}
+}

@@ -205,9 +205,6 @@ type Pool struct {
 	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
 	// no limit.
 	DrainTimeout time.Duration
-	// TunnelEntry is true if the targets are the WireGuard ports of proxies. Such flows never end, and
-	// continue on another proxy, so a proxy that shuts down does not wait for them.
-	TunnelEntry bool
 }
 
 // FrontendID identifies a Frontend. It is comparable.
@@ -274,6 +271,9 @@ type Frontend struct {
 	Forwarding Forwarding
 	// NeedsSockets is true if a target accepts connections from this host's sockets, but no forwarded packets.
 	NeedsSockets bool
+	// TunnelEntry is true if the targets are the WireGuard ports of proxies. Such flows never end, and
+	// continue on another proxy, so a proxy that shuts down does not wait for them.
+	TunnelEntry bool
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
 	AssignAddress bool

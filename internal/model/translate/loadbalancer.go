@@ -168,6 +168,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 		Forwarding:    in.forwarding(p, g),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
 		Announce:      announce,
+		TunnelEntry:   tenancy.IsTunnelEntry(l),
 	}
 }
 
@@ -205,7 +206,6 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
 		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal() && !tenancy.IsTunnelEntry(l),
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
-		TunnelEntry:      tenancy.IsTunnelEntry(l),
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {
 		out.Hash = lb.HashClientIP
