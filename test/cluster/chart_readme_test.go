@@ -44,7 +44,7 @@ func TestReadmeInstall(t *testing.T) {
 		t.Errorf("after the refused removal, the Ingress answered with status %s, want 200", status)
 	}
 
-	tenant.kubectl("delete -f examples/hello.yaml -f examples/hello-http.yaml --timeout=2m")
+	tenant.kubectl("delete -f examples/hello.yaml -f examples/gateway/hello.yaml --timeout=2m")
 	hub.on(client, g.variables+`kubectl fairlead leave prod-eu --tenant-context prod-eu
 		kubectl --context prod-eu delete -f bin/gateway-api
 		helm uninstall fairlead -n fairlead --wait

@@ -1,4 +1,4 @@
-# A Gateway, and an Ingress with a password, for the Service of hello.yaml. The cluster needs Gateway API's
+# A Gateway, and an Ingress with a password, for the Service of ../hello.yaml. The cluster needs Gateway API's
 # CRDs, and must have joined with --ingress.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
