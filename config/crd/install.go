@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -82,7 +83,7 @@ func Install(ctx context.Context, cfg *rest.Config) error {
 	return nil
 }
 
-// waitServed waits until c is Established and every version can be listed.
+// waitServed waits until c is Established and every version can be listed, if the caller may list it.
 func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	var last error
 	err := wait.PollUntilContextCancel(ctx, 200*time.Millisecond, true, func(ctx context.Context) (bool, error) {
@@ -109,7 +110,9 @@ func checkServed(ctx context.Context, client dynamic.Interface, c *unstructured.
 	for _, v := range versions {
 		version, _, _ := unstructured.NestedString(v.(map[string]any), "name")
 		gvr := schema.GroupVersionResource{Group: group, Version: version, Resource: resource}
-		if _, err := client.Resource(gvr).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+		// Helm's hook may update the CRDs, but not read their objects, such as the tenants' TLS keys.
+		_, err := client.Resource(gvr).List(ctx, metav1.ListOptions{Limit: 1})
+		if err != nil && !apierrors.IsForbidden(err) {
 			return fmt.Errorf("listing %s: %w", gvr, err)
 		}
 	}
