@@ -152,10 +152,11 @@ fairlead.hook prints a Job that runs "fairlead hook .name .args" at the Helm eve
 the RBAC .rules. Jobs of one event run in the order of .step, which defaults to 0.
 
 Helm before 3.19 deletes no hook objects after a failure, so each Job deletes its own ClusterRoleBinding when it ends.
-The weights make Helm create the next binding only after that Job has succeeded.
+The weights make Helm create the next binding only after that Job has succeeded. All accounts of a chart have the same
+name, so each hook replaces what an earlier one has left.
 */}}
 {{- define "fairlead.hook" }}
-{{- $name := print "fairlead-" .name }}
+{{- $name := print .root.Chart.Name "-hook" }}
 {{- $weight := mul 2 (.step | default 0) }}
 {{- $annotations := dict "helm.sh/hook" .event "helm.sh/hook-weight" (toString $weight) "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 ---
@@ -202,7 +203,7 @@ spec:
   template:
     metadata: {}
     spec:
-      serviceAccountName: fairlead-{{ .name }}
+      serviceAccountName: {{ .root.Chart.Name }}-hook
       restartPolicy: Never
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}

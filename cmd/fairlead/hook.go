@@ -30,9 +30,9 @@ type hookOptions struct {
 // hookStep is a subcommand of "fairlead hook".
 type hookStep struct {
 	name, summary string
-	// deployment belongs to the Helm release that runs the step.
-	deployment string
-	run        func(context.Context, *install.Hub) error
+	// chart runs the step.
+	chart install.Chart
+	run   func(context.Context, *install.Hub) error
 }
 
 func newHookCommand() *cobra.Command {
@@ -56,13 +56,13 @@ func newHookCommand() *cobra.Command {
 }
 
 func (o *hookOptions) steps() []hookStep {
-	const manager, agent = "fairlead-manager", "fairlead-agent"
+	const hub, agent = install.HubChart, install.AgentChart
 	return []hookStep{
-		{"check-hub", "Fail if the hub's configuration has fields that this version does not know", manager, o.checkHub},
+		{"check-hub", "Fail if the hub's configuration has fields that this version does not know", hub, o.checkHub},
 		{"check-agent", "Fail if the agent's configuration has fields that this version does not know", agent, checkAgent},
-		{"update-crds", "Run check-hub, and apply the CRDs of this version", manager, o.updateCRDs},
-		{"uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", manager, o.uninstallHub},
-		{"remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", manager, removeProxies},
+		{"update-crds", "Run check-hub, and apply the CRDs of this version", hub, o.updateCRDs},
+		{"uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", hub, o.uninstallHub},
+		{"remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", hub, removeProxies},
 		{"uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", agent, o.uninstallAgent},
 	}
 }
@@ -99,10 +99,10 @@ func (o *hookOptions) run(cmd *cobra.Command, step hookStep) error {
 func (o *hookOptions) finishHelmHook(ctx context.Context, hub *install.Hub, step hookStep, stepErr error) error {
 	// A failed upgrade leaves a release that accepts all commands. The other events leave it pending.
 	if stepErr != nil && o.helmEvent != "pre-upgrade" {
-		stepErr = fmt.Errorf("%w. %s", stepErr, hub.RecoveryAdvice(ctx, step.deployment))
+		stepErr = fmt.Errorf("%w. %s", stepErr, hub.RecoveryAdvice(ctx, step.chart))
 	}
 
-	revokeErr := apiretry.Do(ctx, func() error { return hub.RevokeHook(ctx, step.name) })
+	revokeErr := apiretry.Do(ctx, func() error { return hub.RevokeHook(ctx, step.chart) })
 	if stepErr == nil && revokeErr != nil {
 		hub.Progress(revokeErr.Error()) // Helm deletes the binding if all hooks succeed.
 		return nil

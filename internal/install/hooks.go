@@ -20,16 +20,32 @@ const (
 	annotationHelmRevision  = "fairlead.dev/helm-revision"
 )
 
+// Chart is the name of a Helm chart that has hooks.
+type Chart string
+
+const (
+	HubChart   Chart = "fairlead"
+	AgentChart Chart = "fairlead-agent"
+)
+
+// deployment returns the name of a Deployment that every release of the chart has.
+func (c Chart) deployment() string {
+	if c == HubChart {
+		return managerName
+	}
+	return agentName
+}
+
 // RecoveryAdvice tells the user how to recover a Helm release after its pre-delete or pre-rollback hook has failed.
 // Helm then leaves the release in the status "uninstalling" or "pending-rollback", in which it refuses upgrades.
 // A rollback to the revision that is running changes no workload, and ends that status.
 //
-// deployment names a Deployment of the release in the system namespace. If it cannot be read, the advice has placeholders.
-func (c *Cluster) RecoveryAdvice(ctx context.Context, deployment string) string {
+// The advice has placeholders if the release's Deployment cannot be read.
+func (c *Cluster) RecoveryAdvice(ctx context.Context, chart Chart) string {
 	const situation = "Helm refuses to upgrade the release until you recover it"
 
 	d := &appsv1.Deployment{}
-	getErr := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: deployment}, d)
+	getErr := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: chart.deployment()}, d)
 	revision, parseErr := strconv.Atoi(d.Annotations[annotationHelmRevision])
 	if getErr != nil || parseErr != nil {
 		return situation + ". Find its last successful revision with helm history, and run: " +
@@ -45,8 +61,8 @@ func (c *Cluster) RecoveryAdvice(ctx context.Context, deployment string) string 
 
 // RevokeHook deletes the ClusterRoleBinding that a chart has created for a step of "fairlead hook".
 // Helm before 3.19 would leave it in place if any hook fails.
-func (c *Cluster) RevokeHook(ctx context.Context, step string) error {
-	binding := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-" + step}}
+func (c *Cluster) RevokeHook(ctx context.Context, chart Chart) error {
+	binding := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: string(chart) + "-hook"}}
 	err := c.Delete(ctx, binding)
 	// A repeated request is forbidden if the first one has succeeded.
 	if err == nil || apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {

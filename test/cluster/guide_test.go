@@ -115,10 +115,15 @@ func (g guide) expectRefusal(command string, texts ...string) {
 
 func (g guide) expectNoHookBindings() {
 	g.t.Helper()
-	const hooks = `jsonpath='{.items[?(@.metadata.annotations.helm\.sh/hook)].metadata.name}'`
-	if left := g.kubectl("get clusterrolebindings,rolebindings -A -o %s", hooks); left != "" {
+	if left := g.hookObjects("clusterrolebindings,rolebindings"); left != "" {
 		g.t.Errorf("Helm's hooks have kept the bindings %s", left)
 	}
+}
+
+// hookObjects returns the names of the objects of some kinds that Helm has created for hooks.
+func (e env) hookObjects(kinds string) string {
+	e.t.Helper()
+	return e.kubectl(`get %s -A -o jsonpath='{.items[?(@.metadata.annotations.helm\.sh/hook)].metadata.name}'`, kinds)
 }
 
 // checkHostIsClean returns an error if a node has Fairlead's rules, addresses or checkpoint.

@@ -31,8 +31,8 @@ func TestRollbackRefusals(t *testing.T) {
 	route := tenant.expose("in-use", "")
 
 	// Helm 4 comes first, because it would report conflicts with the fields that Helm 3 has written.
-	for _, helm := range []struct{ version, dir string }{{"v4.", "bin"}, {"v3.14.", "bin/oldest/helm-3.14"}} {
-		t.Run(helm.version+"x", func(t *testing.T) {
+	for _, helm := range []struct{ version, dir string }{{"v4", "bin"}, {"v3.14", "bin/oldest/helm-3.14"}} {
+		t.Run(helm.version, func(t *testing.T) {
 			in := func(e env) guide {
 				e.t = t
 				return guide{env: e, variables: fmt.Sprintf("export KUBECONFIG=%s PATH=$PWD/%s:$PATH\n", e.Kubeconfig, helm.dir)}
@@ -42,6 +42,9 @@ func TestRollbackRefusals(t *testing.T) {
 
 			tenant.expectRefusal("helm uninstall fairlead-agent -n fairlead", "Service default/in-use")
 			hub.expectRefusal("helm uninstall fairlead -n fairlead", "Service default/in-use in tenant tenant")
+			if helm.version == "v3.14" && hub.hookObjects("clusterroles") == "" {
+				t.Error("the control failed: this Helm leaves the roles of a failed hook, but the test does not find them")
+			}
 
 			tenant.rollBackPastNewerField("fairlead-agent", parametersCRD, "a")
 			hub.rollBackPastNewerField("fairlead", parametersCRD, "a")
