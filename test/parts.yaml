@@ -206,8 +206,8 @@ long:
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
     internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
-  about: Popular Ingresses, oauth2-proxy, migration from ingress-nginx and tenants' traffic metrics
-  needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
+  about: oauth2-proxy, the migration of a whole cluster, protected node ports and tenants' traffic metrics
+  needs: [cluster-images, oauth2-proxy, chromium, prometheus, curl, jq]
   packages: [test/cluster]
   tests: OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
   covers: [internal/agent/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,

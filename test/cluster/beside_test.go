@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build long
 
 package cluster_test
 
@@ -12,13 +12,6 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
-
-// addressOf waits until a Service has an address, and returns it.
-func (e env) addressOf(service string) string {
-	e.t.Helper()
-	const path = "jsonpath='{.status.loadBalancer.ingress[0].ip}'"
-	return e.kubectl("wait service/%s --for=%s --timeout=2m -o %[2]s", service, path)
-}
 
 // TestBesideMetalLB runs docs/guides/trial.md. It needs an empty hub, so it must precede the tests that call setup.
 func TestBesideMetalLB(t *testing.T) {

@@ -84,13 +84,6 @@ func clientAddressGuide(e env) guide {
 	return g
 }
 
-// patchTenant merges spec into a Tenant, and undo when the test ends.
-func (e env) patchTenant(name, spec, undo string) {
-	const patch = `patch tenant %s --type merge -p '{"spec": %s}'`
-	e.kubectl(patch, name, spec)
-	e.t.Cleanup(func() { e.kubectl(patch, name, undo) })
-}
-
 // startRoutedProxy serves the class "routed" until the test ends. A router separates its proxy from all Nodes.
 func startRoutedProxy(hub env) {
 	t := hub.t

@@ -3,10 +3,8 @@
 package cluster_test
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -43,25 +41,6 @@ func TestMigrationFromIngressNginx(t *testing.T) {
 	if got := tenant.on(client, g.variables+status+"/\n"+status+"/admin"); got != "200 403" {
 		t.Errorf("got the statuses %s for / and /admin after the switch, want 200 403", got)
 	}
-}
-
-const classKinds = "ingressclasses,ingressclassparameters.ingress.fairlead.dev"
-
-// migrationGuide returns the guide, whose commands trust a certificate and write to a temporary directory.
-func migrationGuide(tenant env, certificate string) guide {
-	text, err := os.ReadFile("docs/guides/migrate-ingress-nginx.md")
-	kubetest.Must(tenant.t, err)
-	variables := fmt.Sprintf("export KUBECONFIG=%s CURL_CA_BUNDLE=%s\ncd %s\n", tenant.Kubeconfig, certificate, tenant.t.TempDir())
-	return guide{env: tenant, text: string(text), variables: variables}
-}
-
-// firstCommand returns the check of the migration guide, and the beginnings of the lines of its abridged output.
-func (g guide) firstCommand() (script string, lines []string) {
-	first := regexp.MustCompile("(?s)```sh\n(.*?)```.*?```text\n(.*?)\n```").FindStringSubmatch(g.text)
-	if first == nil || !strings.Contains(first[1], "migrate check") {
-		g.t.Fatal("the guide does not start with migrate check and its output")
-	}
-	return first[1], strings.Split(strings.ReplaceAll(first[2], " ...", ""), "\n")
 }
 
 // imitateIngressNginx creates a controller and its Ingresses until the test ends. It returns the path of the

@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build long
 
 package cluster_test
 
@@ -109,24 +109,6 @@ func startOAuth2Proxy(hub, tenant env, apps []string) (address string) {
 	const ip = "jsonpath='{.status.loadBalancer.ingress[0].ip}'"
 	tenant.kubectl("wait ingress %s --for=%s --timeout=1m", strings.Join(ingresses, " "), ip)
 	return tenant.kubectl("get ingress signin -o %s", ip)
-}
-
-// serveIngressesWithEnvoy enables Ingresses unless an earlier test has, and waits for Envoy.
-func serveIngressesWithEnvoy(hub, tenant env) {
-	if tenant.kubectl("get ingressclass fairlead --ignore-not-found -o name") == "" {
-		hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s bash test/cluster/testdata/enable-ingress.sh", hub.Kubeconfig, tenant.Kubeconfig))
-	}
-	hub.kubectl("-n fairlead-hosts wait daemonset/fairlead-envoy --for=jsonpath='{.status.numberReady}'=1 --timeout=2m")
-}
-
-// logIngressState logs what explains the responses of the tenant's Ingresses.
-func logIngressState(hub, tenant env, ingresses []string) {
-	t := tenant.t
-	t.Log(tenant.kubectl("get ingresses,services,endpointslices,pods -o wide"))
-	t.Log(strings.Join(tenant.eventsOfIngresses(ingresses), "\n"))
-	t.Log(hub.kubectl(`get routes -A -o jsonpath='{range .items[*]}{.metadata.name} {.spec} {.status}{"\n"}{end}'`))
-	t.Log(tenant.kubectl("-n fairlead-system logs deployment/fairlead-agent --tail=40 || true"))
-	t.Log(hub.kubectl("-n fairlead-hosts logs daemonset/fairlead-envoy --tail=40 || true"))
 }
 
 // signInWithBrowser visits an application without cookies, signs in, and returns the Cookie header.

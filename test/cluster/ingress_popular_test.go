@@ -4,18 +4,10 @@ package cluster_test
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/base64"
-	"encoding/pem"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -25,13 +17,6 @@ import (
 	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
-	"k8s.io/client-go/util/keyutil"
-)
-
-const (
-	popularDir = "test/cluster/testdata/popular"
-	// popularHash is the output of `openssl passwd -apr1 -salt fairlead secret`.
-	popularHash = "$apr1$fairlead$t6vvlCQ7SxpycJ3UcbhX50"
 )
 
 const popularPods = `-f - <<END
@@ -52,43 +37,6 @@ spec:
         resources: {requests: {cpu: 100m}}
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 5}
 END`
-
-// popularApp holds the checks for the "Must hold" line of a manifest.
-type popularApp struct {
-	manifest   string
-	podTargets bool
-	calls      []appCall
-	// check runs after the calls.
-	check func(context.Context, appClient) error
-	// warning is a part of the only warning events that the Ingresses may have, besides NodePortBypass.
-	warning string
-}
-
-func (a popularApp) file() string { return filepath.Join(popularDir, a.manifest+".yaml") }
-
-func (a popularApp) ingresses(t *testing.T) []string {
-	t.Helper()
-	text, err := os.ReadFile(a.file())
-	kubetest.Must(t, err)
-
-	var names []string
-	for _, match := range regexp.MustCompile(`(?m)^  name: (\S+)$`).FindAllStringSubmatch(string(text), -1) {
-		names = append(names, match[1])
-	}
-	return names
-}
-
-func (a popularApp) verify(ctx context.Context, c appClient) error {
-	for _, call := range a.calls {
-		if _, err := c.do(ctx, call); err != nil {
-			return err
-		}
-	}
-	if a.check != nil {
-		return a.check(ctx, c)
-	}
-	return nil
-}
 
 // TestPopularIngresses applies the Ingresses that popular applications publish for ingress-nginx, and
 // checks the first line of each manifest. A rule without a host needs an address that tenants do not
@@ -208,39 +156,6 @@ func applyPopularApps(hub, tenant env, apps []popularApp) (address string) {
 		t.Fatalf("events:\n%s", strings.Join(tenant.eventsOfIngresses(names), "\n"))
 	}
 	return address
-}
-
-// createAppCertificate creates a TLS Secret for all applications. Its name is also the common name.
-func (e env) createAppCertificate(namespace, name string) {
-	e.t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	kubetest.Must(e.t, err)
-	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: name},
-		DNSNames:  []string{"*" + appDomain},
-		NotBefore: time.Now().Add(-time.Hour),
-		NotAfter:  time.Now().AddDate(1, 0, 0),
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	kubetest.Must(e.t, err)
-	key, err := keyutil.MarshalPrivateKeyToPEM(private)
-	kubetest.Must(e.t, err)
-
-	chain := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	e.kubectl("-n %s create secret tls %s --cert <(echo '%s') --key <(echo '%s')", namespace, name, chain, key)
-}
-
-// eventsOfIngresses returns events in the form "NAME TYPE REASON: MESSAGE".
-func (e env) eventsOfIngresses(names []string) []string {
-	e.t.Helper()
-	const format = `{range .items[*]}{.involvedObject.name} {.type} {.reason}: {.message}{"\n"}{end}`
-	var events []string
-	for line := range strings.Lines(e.kubectl("get events --field-selector involvedObject.kind=Ingress -o jsonpath='%s'", format)) {
-		if name, _, _ := strings.Cut(line, " "); slices.Contains(names, name) {
-			events = append(events, strings.TrimSpace(line))
-		}
-	}
-	return events
 }
 
 func popularApps() []popularApp {

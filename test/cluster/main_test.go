@@ -270,3 +270,17 @@ func (e env) waitForAddress(object string) string {
 	e.kubectl("wait %s --for=jsonpath='%s' --timeout=2m", object, field)
 	return e.kubectl("get %s -o jsonpath='%s'", object, field)
 }
+
+// patchTenant merges spec into a Tenant, and undo when the test ends.
+func (e env) patchTenant(name, spec, undo string) {
+	const patch = `patch tenant %s --type merge -p '{"spec": %s}'`
+	e.kubectl(patch, name, spec)
+	e.t.Cleanup(func() { e.kubectl(patch, name, undo) })
+}
+
+// addressOf waits until a Service has an address, and returns it.
+func (e env) addressOf(service string) string {
+	e.t.Helper()
+	const path = "jsonpath='{.status.loadBalancer.ingress[0].ip}'"
+	return e.kubectl("wait service/%s --for=%s --timeout=2m -o %[2]s", service, path)
+}
