@@ -72,8 +72,8 @@ func (g guide) rollBackPastNewerField(release, crd, object string) {
 	})
 
 	rollback := fmt.Sprintf("helm rollback -n fairlead --history-max 0 %s %s", release, previous)
-	g.expectRefusal(rollback, newerField)
 	g.expectUpgradeRefused(release)
+	g.expectRefusal(rollback, newerField)
 	if err := contains("the object", g.kubectl("get %s %s -o yaml", crd, object), "newer: deny"); err != nil {
 		g.t.Error(err)
 	}

@@ -13,7 +13,9 @@
   resources: [customresourcedefinitions]
   verbs: [get, create, patch]
   resourceNames:
-{{- range $path, $_ := .Files.Glob "config/crd/*_*.yaml" }}
+{{- $files := .Files.Glob "crds/*.yaml" }}
+{{- if not $files }}{{ fail "the chart has no CRDs in crds/, so its hook could change all CRDs" }}{{ end }}
+{{- range $path, $_ := $files }}
 {{- /* The files are named GROUP_PLURAL.yaml. */}}
 {{- $parts := base $path | trimSuffix ".yaml" | splitList "_" }}
   - {{ last $parts }}.{{ first $parts }}
