@@ -78,7 +78,7 @@ long:
   covers: [internal/app, internal/proxy, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: announce
-  about: Failover with BGP, BFD, several NICs and path tests
+  about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
   packages: [test/announce]
   covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
@@ -125,7 +125,7 @@ long:
   about: Large Services, noisy tenants and hosted control planes on the demo's clusters
   needs: [build, kube, nft, envoy]
   packages: [test/demo]
-  covers: [cmd/fairlead-demo, internal/agent, internal/proxy/certificates, docs/guides/hosted-control-planes.md]
+  covers: [cmd/fairlead-demo, internal/agent, internal/proxy/certificates, docs/guides/hosted-control-planes.md, docs/guides/migrate.md]
 - name: kine
   about: The demo's tour on the datastore of k3s
   needs: [build, kine]
@@ -206,12 +206,12 @@ long:
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
     internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
-  about: oauth2-proxy, the migration of a whole cluster, protected node ports and tenants' traffic metrics
-  needs: [cluster-images, oauth2-proxy, chromium, prometheus, curl, jq]
+  about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
+  needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
   packages: [test/cluster]
-  tests: OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
+  tests: HostPortsStayPrivate|OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
   covers: [internal/agent/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,
-    internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
+    internal/dataplane/host/hostports, internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
 - name: conformance
   about: Gateway API's conformance suite, on the standard channel
   needs: [cluster-images, conformance-suite]

@@ -5,6 +5,9 @@ package announce_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
@@ -161,4 +164,20 @@ func (e env) waitForDegraded(name, reason string) {
 		}
 		return nil
 	})
+}
+
+func (e env) waitForMetric(p *lan.Proxy, line string) {
+	e.t.Helper()
+	e.must(lan.Wait(e.ctx, "the metrics contain "+line, func() error {
+		c, err := p.Host.Dial(e.ctx, net.Dialer{}, "tcp", "127.0.0.1:9443")
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		fmt.Fprint(c, http.MethodGet+" /metrics HTTP/1.0\r\n\r\n")
+		if text, _ := io.ReadAll(c); !strings.Contains(string(text), line) {
+			return fmt.Errorf("not among %d bytes", len(text))
+		}
+		return nil
+	}))
 }

@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build long
 
 package cluster_test
 
@@ -41,7 +41,7 @@ spec:
 END`
 
 // TestHostPortsStayPrivate gives a tenant's Gateway the port numbers of the hub's API server, of its
-// kubelet and of one of its node ports. It leaves Envoy installed, as TestGatewayAPI does.
+// kubelet and of one of its node ports. It leaves Gateways enabled.
 func TestHostPortsStayPrivate(t *testing.T) {
 	hub, tenant := setup(t)
 	node := hub.Nodes[0]

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/traffic"
 	"k8s.io/client-go/util/keyutil"
 )
 
@@ -134,4 +135,13 @@ func (a popularApp) verify(ctx context.Context, c appClient) error {
 		return a.check(ctx, c)
 	}
 	return nil
+}
+
+// answers returns an error unless one of the cluster's Pods answers on the route.
+func (e env) answers(route traffic.Route, pods string) error {
+	answer, err := route.Request(e.t.Context(), "/")
+	if err != nil {
+		return err
+	}
+	return contains("the Pods of "+e.Name, pods, answer.Pod)
 }

@@ -39,15 +39,6 @@ func (e env) newCertificate() (apply func(), chain []byte) {
 	}, chain
 }
 
-// answers returns an error unless one of the cluster's Pods answers on the route.
-func (e env) answers(route traffic.Route, pods string) error {
-	answer, err := route.Request(e.t.Context(), "/")
-	if err != nil {
-		return err
-	}
-	return contains("the Pods of "+e.Name, pods, answer.Pod)
-}
-
 // TestIngress serves both clusters' Ingresses on one address, with Envoy in a Pod. It leaves Envoy
 // installed, so it must be the last test.
 func TestIngress(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"golang.org/x/sync/errgroup"
 )
 
 // scenario tests one user-visible behavior of a data plane.
@@ -57,7 +58,7 @@ func scenarios() []scenario {
 func Run(t *testing.T, factories []Factory, page Page) {
 	all := scenarios()
 	results := map[string]map[string]result{}
-	// Each scenario has its own network, so the data planes can run concurrently.
+	// Each scenario has its own network, so several can run concurrently.
 	var running sync.WaitGroup
 	for _, f := range factories {
 		byScenario := map[string]result{}
@@ -65,9 +66,7 @@ func Run(t *testing.T, factories []Factory, page Page) {
 		running.Go(func() {
 			t.Run(f.Name, func(t *testing.T) {
 				checkLimits(t, f, all)
-				for _, fl := range all {
-					t.Run(fl.name, func(t *testing.T) { byScenario[fl.name] = fl.runOn(t, f) })
-				}
+				runScenarios(t, f, all, byScenario)
 			})
 		})
 	}
@@ -81,6 +80,28 @@ func Run(t *testing.T, factories []Factory, page Page) {
 		}
 	}
 	page.check(t, factories, all, results)
+}
+
+// concurrentScenarios is how many scenarios run at once on each data plane. Most of them wait for timers.
+const concurrentScenarios = 2
+
+// runScenarios runs scenarios on one data plane, and records the results by name.
+func runScenarios(t *testing.T, f Factory, all []scenario, results map[string]result) {
+	var mu sync.Mutex
+	var running errgroup.Group
+	running.SetLimit(concurrentScenarios)
+	for _, s := range all {
+		running.Go(func() error {
+			t.Run(s.name, func(t *testing.T) {
+				r := s.runOn(t, f)
+				mu.Lock()
+				defer mu.Unlock()
+				results[s.name] = r
+			})
+			return nil
+		})
+	}
+	running.Wait()
 }
 
 // checkLimits fails the test unless each entry in f.Limits names an optional scenario and gives a
