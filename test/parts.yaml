@@ -112,10 +112,15 @@ long:
   packages: [test/limits]
   covers: [api, config/rbac, internal/manager, internal/kube, internal/model/tenancy, internal/proxy/checkpoint]
 - name: schema
-  about: Decoding of accepted values, and the Cluster API recipes
+  about: Every bound of the CRDs, decoding of accepted values, and the Cluster API recipes
   needs: [kube, kubectl]
   packages: [test/schema]
   covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
+- name: integration
+  about: A rotation of the hub's CA, a restored hub, and the replacement of a proxy
+  needs: [build, kube]
+  packages: [test/integration]
+  covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement]
 - name: gateway-versions
   about: The agent with older Gateway API CRDs
   needs: [kube]
@@ -282,9 +287,9 @@ long:
     internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
 - name: providers
-  about: The provider SDK and the example providers
+  about: The provider SDK, also over its webhook, and the example providers
   needs: [build, kube]
-  packages: [test/providers]
+  packages: [test/providers, provider/providertest]
   covers: [provider, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
 - name: haproxy
   about: The HAProxy provider on two hosts

@@ -46,6 +46,8 @@ func hostileValues(good any) []any {
 
 // Go must decode every value that the API server accepts, because one undecodable object fails the
 // whole list for every typed client.
+func TestEveryBoundIsEnforced(t *testing.T) { testEveryBound(t, startHub(t)) }
+
 func TestAcceptedValuesDecode(t *testing.T) {
 	h := startHub(t)
 	var tried, accepted atomic.Int64

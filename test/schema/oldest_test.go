@@ -26,7 +26,11 @@ func startRelease(t *testing.T, version string, installers ...kubetest.Installer
 // TestOldestVersionsEnforceRules checks the CRDs and admission policies, whose CEL libraries and cost
 // limits depend on the API server's version.
 func TestOldestVersionsEnforceRules(t *testing.T) {
-	t.Run("hub", func(t *testing.T) { testHub(t, startRelease(t, "1.32", crd.Install)) })
+	t.Run("hub", func(t *testing.T) {
+		h := startRelease(t, "1.32", crd.Install)
+		t.Run("every bound", func(t *testing.T) { testEveryBound(t, h) })
+		testHub(t, h)
+	})
 
 	t.Run("tenant", func(t *testing.T) {
 		tenant := startRelease(t, "1.30")

@@ -42,7 +42,6 @@ func testHub(t *testing.T, h *hub) {
 		{"every field", testFullObjects},
 		{"invalid specs", testInvalidSpecs},
 		{"names", testNames},
-		{"every bound", testEveryBound},
 		{"size limits", testSizeLimits},
 		{"costliest ports", testCostliestPorts},
 		{"generated Services", testGeneratedServices},
