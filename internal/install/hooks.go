@@ -52,7 +52,8 @@ func (c *Cluster) RecoveryAdvice(ctx context.Context, chart Chart) string {
 			"helm rollback RELEASE REVISION --namespace NAMESPACE --no-hooks"
 	}
 
-	command := fmt.Sprintf("helm rollback %s %d --namespace %s --no-hooks",
+	// A rollback restores the annotation too, so a later refusal names the same revision. Helm must not prune it.
+	command := fmt.Sprintf("helm rollback %s %d --namespace %s --no-hooks --history-max 0",
 		d.Annotations[AnnotationHelmRelease], revision, d.Annotations[AnnotationHelmNamespace])
 	// Helm 3 compares with the revision whose rollback was refused, and fails on an object that this revision lacks.
 	// That attempt records the right manifest, so the next one succeeds.
