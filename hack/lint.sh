@@ -14,6 +14,19 @@ if ! type golangci-lint &>/dev/null; then
   fi
   micromamba create -y -q -p "$prefix" -c conda-forge golangci-lint=$version
 fi
+
+# The linter's cache is keyed by the content of files, but records their absolute paths. A result from
+# another checkout would name that checkout's files, in which the linter then looks for nolint comments.
+# So every checkout is linted through the same symbolic link, one at a time.
+mkdir -p "$prefix"
+if type flock &>/dev/null; then
+  exec 9>"$prefix/lock"
+  flock 9
+fi
+ln -sfn "$PWD" "$prefix/checkout"
+cd "$prefix/checkout"
+export GOLANGCI_LINT_CACHE=$prefix/cache
+
 status=0
 for module in . api bootstrap providers/aws test/capi; do
   (cd $module && golangci-lint run "$@") || status=1
