@@ -248,10 +248,10 @@ write those chooses the image of the next upgrade or rollback.
 {{- if include "fairlead.isRelease" . -}}
 {{- $namespace := .Release.Namespace -}}
 {{- if and .Release.IsInstall (eq $namespace "default") -}}
-{{- fail "the release needs a namespace of its own, because whoever can write Secrets in \"default\" could choose Fairlead's image; add --namespace fairlead --create-namespace" -}}
+{{- fail "the release needs a namespace of its own, because any user who can write Secrets in \"default\" could choose Fairlead's image; add --namespace fairlead --create-namespace" -}}
 {{- end -}}
 {{- if has $namespace ((.Values.autoJoin).namespaces | default list) -}}
-{{- fail (printf "autoJoin.namespaces lists %q, which holds this release; whoever can write a Cluster's Secrets there could choose Fairlead's image, so keep Clusters in another namespace" $namespace) -}}
+{{- fail (printf "autoJoin.namespaces lists %q, which holds this release; any user who can write a Cluster's Secrets there could choose Fairlead's image, so keep Clusters in another namespace" $namespace) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -34,7 +34,8 @@ func run(tier string, names []string, pattern, since, list string) error {
 	if err != nil {
 		return err
 	}
-	if parts, err = selectByName(parts, names); err != nil {
+	parts, err = selectByName(parts, names)
+	if err != nil {
 		return err
 	}
 	if since != "" {

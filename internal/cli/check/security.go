@@ -105,7 +105,7 @@ func sharedReleaseNamespace(ctx context.Context, hub client.Reader, namespace st
 		}
 		all = append(all, OptIn{
 			Object:  fmt.Sprintf("RoleBinding %s/%s", namespace, binding.Name),
-			Message: "its namespace holds the Helm release, and whoever can write Secrets there chooses the image of the next upgrade",
+			Message: "its namespace holds the Helm release, and any user who can write Secrets there chooses the image of the next upgrade",
 			Fix:     "Unless only the hub's administrators have this role, delete the binding.",
 		})
 	}

@@ -117,7 +117,8 @@ func cleanMetadata(ctx context.Context, h *inspect.Hub, o Options, onProgress fu
 		m := &found[i]
 		blocker := ""
 		if m.kind == targetstate.Machines {
-			if blocker, err = h.PauseReason(ctx, m.Unstructured, pauseReasons); err != nil {
+			blocker, err = h.PauseReason(ctx, m.Unstructured, pauseReasons)
+			if err != nil {
 				return out, err
 			}
 		}
@@ -185,7 +186,8 @@ func verifyCleanup(ctx context.Context, h *inspect.Hub, kind schema.GroupVersion
 func listAllCleanupItems(ctx context.Context, h *inspect.Hub, machine schema.GroupVersionKind, agent bool) (out []cleanupItem, warning string, err error) {
 	if !machine.Empty() {
 		var forbidden bool
-		if out, forbidden, err = listCleanupItems(ctx, h, targetstate.Machines, machine); err == nil && forbidden {
+		out, forbidden, err = listCleanupItems(ctx, h, targetstate.Machines, machine)
+		if err == nil && forbidden {
 			err = errors.New("no permission to list Machines in all namespaces; use a cluster administrator's kubeconfig")
 		}
 	}
