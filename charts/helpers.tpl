@@ -152,8 +152,9 @@ fairlead.hook prints a Job that runs "fairlead hook .name .args" at the Helm eve
 the RBAC .rules. Jobs of one event run in the order of .step, which defaults to 0.
 
 Helm before 3.19 deletes no hook objects after a failure, so each Job deletes its own ClusterRoleBinding when it ends.
-The weights make Helm create the next binding only after that Job has succeeded. All accounts of a chart have the same
-name, so each hook replaces what an earlier one has left.
+The weights make Helm create the next binding only after that Job has succeeded. The roles and bindings of a chart have
+the same name, so each hook replaces what an earlier one has left. The accounts differ, so that a Job which Helm has
+abandoned cannot use the role of a later one.
 */}}
 {{- define "fairlead.hook" }}
 {{- $name := print .root.Chart.Name "-hook" }}
@@ -162,7 +163,7 @@ name, so each hook replaces what an earlier one has left.
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: {{ $name }}, namespace: fairlead-system, annotations: {{ toJson $annotations }}}
+metadata: {name: fairlead-{{ .name }}, namespace: fairlead-system, annotations: {{ toJson $annotations }}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -180,7 +181,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: {{ $name }}, annotations: {{ toJson $annotations }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
-subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: fairlead-system}]
+subjects: [{kind: ServiceAccount, name: fairlead-{{ .name }}, namespace: fairlead-system}]
 {{- $job := include "fairlead.hookJob" . | fromYaml }}
 {{- $_ := set $job.metadata "annotations" (merge $job.metadata.annotations (dict "helm.sh/hook-weight" (add1 $weight | toString)) $annotations) }}
 {{- $values := merge (pick .values "nodeSelector" "tolerations") (.root.Values.hooks | default dict) }}
@@ -199,11 +200,13 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed{{ if eq .name "uninstall-hub" }},hook-succeeded{{ end }}
 spec:
   backoffLimit: 0
+  # Helm waits this long by default. A Pod that started later could act on a release that has been recovered.
+  activeDeadlineSeconds: 300
   ttlSecondsAfterFinished: 3600
   template:
     metadata: {}
     spec:
-      serviceAccountName: {{ .root.Chart.Name }}-hook
+      serviceAccountName: fairlead-{{ .name }}
       restartPolicy: Never
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}

@@ -49,7 +49,7 @@ func (c *Cluster) RecoveryAdvice(ctx context.Context, chart Chart) string {
 	revision, parseErr := strconv.Atoi(d.Annotations[annotationHelmRevision])
 	if getErr != nil || parseErr != nil {
 		return situation + ". Find its last successful revision with helm history, and run: " +
-			"helm rollback RELEASE REVISION --namespace NAMESPACE --no-hooks"
+			"helm rollback RELEASE REVISION --namespace NAMESPACE --no-hooks --history-max 0"
 	}
 
 	// A rollback restores the annotation too, so a later refusal names the same revision. Helm must not prune it.
@@ -57,7 +57,7 @@ func (c *Cluster) RecoveryAdvice(ctx context.Context, chart Chart) string {
 		d.Annotations[AnnotationHelmRelease], revision, d.Annotations[AnnotationHelmNamespace])
 	// Helm 3 compares with the revision whose rollback was refused, and fails on an object that this revision lacks.
 	// That attempt records the right manifest, so the next one succeeds.
-	return fmt.Sprintf("%s. Run `%s`, and repeat that once if Helm reports that it found no object", situation, command)
+	return fmt.Sprintf("%s. Run `%s` with the same --kube-context, and repeat that once if Helm reports that it found no object", situation, command)
 }
 
 // RevokeHook deletes the ClusterRoleBinding that a chart has created for a step of "fairlead hook".
