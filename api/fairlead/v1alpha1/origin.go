@@ -72,8 +72,11 @@ func NewOrigin(kind OriginKind, key types.NamespacedName) Origin {
 // OriginOf returns the origin of a hub object. It returns the zero Origin if AnnotationOrigin is
 // missing or malformed. Tenants write the annotation, so it proves nothing about other tenants.
 func OriginOf(object metav1.Object) Origin {
-	kind, rest, found := strings.Cut(object.GetAnnotations()[AnnotationOrigin], "/")
-	if !found || kind == "" {
+	value := object.GetAnnotations()[AnnotationOrigin]
+	// Origins appear in messages, and no name has spaces or control characters.
+	isUnprintable := func(r rune) bool { return r <= ' ' || r > '~' }
+	kind, rest, found := strings.Cut(value, "/")
+	if !found || kind == "" || strings.ContainsFunc(value, isUnprintable) {
 		return Origin{}
 	}
 	if OriginKind(kind) == OriginIngresses {

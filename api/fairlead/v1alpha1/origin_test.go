@@ -28,7 +28,7 @@ func TestOriginRoundTripsThroughAnnotation(t *testing.T) {
 }
 
 func TestMalformedOriginCountsAsMissing(t *testing.T) {
-	for _, value := range []string{"Service", "Service/web", "Service//web", "Service/shop/", "/shop/web", "Service/shop/web/x"} {
+	for _, value := range []string{"Service", "Service/web", "Service//web", "Service/shop/", "/shop/web", "Service/shop/web/x", "Service/shop/\x1b[2K"} {
 		if got := OriginOf(annotatedWithOrigin(value)); got != (Origin{}) {
 			t.Errorf("OriginOf(%q) = %#v, want the zero Origin", value, got)
 		}
