@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// maxAliasBytes limits what aliases add to a document.
-const maxAliasBytes = 1 << 20
+// maxAliasBytes limits what aliases add to all documents, beyond doubling the size of each.
+const maxAliasBytes = 4 << 20
 
 var routingKind = regexp.MustCompile(`^(Ingress|Gateway)(Class)?$|Route$|^Service$|(Security|Traffic)Policy$|^Middleware$`)
 
@@ -68,7 +68,8 @@ func (t tree) encode() []byte {
 	return data
 }
 
-func parseTree(data []byte) (tree, error) {
+// parseTree parses one document, and subtracts what its aliases add from aliasBudget.
+func parseTree(data []byte, aliasBudget *int) (tree, error) {
 	var t tree
 	if utiljson.Unmarshal(data, &t.value) == nil {
 		return t, nil
@@ -80,10 +81,12 @@ func parseTree(data []byte) (tree, error) {
 		if err := yamlv3.Unmarshal(data, &root); err != nil {
 			return tree{}, err
 		}
-		limit := 2*len(data) + maxAliasBytes
-		if expandedSize(&root, limit, map[*yamlv3.Node]int{}) >= limit {
+		limit := 2*len(data) + *aliasBudget
+		size := expandedSize(&root, limit, map[*yamlv3.Node]int{})
+		if size >= limit {
 			return tree{}, errors.New("its aliases are too large")
 		}
+		*aliasBudget = min(*aliasBudget, limit-size)
 	}
 
 	data, err := yaml.YAMLToJSON(data)

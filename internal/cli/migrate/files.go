@@ -32,7 +32,7 @@ const (
 var (
 	manifestFile      = regexp.MustCompile(`(?i)\.(ya?ml|json)$`)
 	templateFile      = regexp.MustCompile(`\.(j2|jinja2?|tpl|tftpl|tmpl|gotmpl|template|erb|jsonnet|libsonnet|cue|tf)$`)
-	documentSeparator = regexp.MustCompile(`(?m)^---(\s|$)`)
+	documentSeparator = regexp.MustCompile(`(?m)^---(\s|#.*|$)`)
 	routingWords      = regexp.MustCompile(`(?i)ingress|nginx|gateway|route\b|loadbalancer|middleware`)
 )
 
@@ -42,14 +42,17 @@ type fileReader struct {
 	// visited holds the paths that were read, because the user's paths can overlap.
 	visited sets.Set[string]
 	skipped map[skipReason][]SkippedInput
+	// aliasBudget is the rest of maxAliasBytes.
+	aliasBudget int
 }
 
 // ReadFiles reads rendered YAML and JSON manifests. A path is a file, a directory tree, or "-" for stdin. It fails
 // only if a path does not exist. Objects.Skipped lists what it cannot use, including input that needs rendering.
 func ReadFiles(paths []string, stdin io.Reader) (*Objects, error) {
 	r := &fileReader{
-		visited: sets.New[string](),
-		skipped: map[skipReason][]SkippedInput{},
+		visited:     sets.New[string](),
+		skipped:     map[skipReason][]SkippedInput{},
+		aliasBudget: maxAliasBytes,
 	}
 	for _, path := range paths {
 		if path == "-" {
@@ -142,33 +145,42 @@ func (r *fileReader) read(path string, in io.Reader, limit int64) {
 		r.skip(skipUnreadable, path, fmt.Sprintf("larger than %d MiB", limit>>20), true)
 	case bytes.HasPrefix(data, []byte("\x00GITCRYPT")):
 		r.skip(skipEncrypted, path, "", !strings.Contains(filepath.Base(path), "secret"))
+	case strings.HasSuffix(path, ".tgz"):
+		r.skip(skipChart, path, "", true)
 	case !utf8.Valid(data) || bytes.ContainsRune(data, 0):
 		r.skip(skipUnreadable, path, "not UTF-8 text", true)
 	case templateFile.MatchString(path):
 		r.skip(skipTemplate, path, "", routingWords.Match(data))
 	default:
-		for i, text := range splitDocuments(data) {
+		for i, text := range splitDocuments(strings.TrimPrefix(string(data), "\ufeff")) {
 			r.parse(path, fmt.Sprintf("document %d", i+1), text)
 		}
 	}
 }
 
 // splitDocuments splits a stream of JSON or YAML, so that an error affects only one document.
-func splitDocuments(data []byte) []string {
+func splitDocuments(stream string) []string {
 	var texts []string
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	var value json.RawMessage
-	for decoder.Decode(&value) == nil {
-		texts = append(texts, string(value))
-		if len(bytes.TrimSpace(data[decoder.InputOffset():])) == 0 {
-			return texts
+	for _, text := range documentSeparator.Split(stream, -1) {
+		// JSON objects can follow each other without a separator.
+		for strings.HasPrefix(strings.TrimSpace(text), "{") {
+			decoder := json.NewDecoder(strings.NewReader(text))
+			var value json.RawMessage
+			if decoder.Decode(&value) != nil {
+				break
+			}
+			texts = append(texts, string(value))
+			text = strings.TrimSpace(text[decoder.InputOffset():])
+		}
+		if text != "" {
+			texts = append(texts, text)
 		}
 	}
-	return slices.DeleteFunc(documentSeparator.Split(string(data), -1), func(text string) bool { return text == "" })
+	return texts
 }
 
 func (r *fileReader) parse(path, place, text string) {
-	t, err := parseTree([]byte(text))
+	t, err := parseTree([]byte(text), &r.aliasBudget)
 	d := document{tree: t, path: path}
 
 	// A template whose actions are quoted is valid YAML.
@@ -185,14 +197,20 @@ func (r *fileReader) parse(path, place, text string) {
 		r.skip(skipInvalid, path, place+": "+err.Error(), routingWords.MatchString(text))
 	case d.has("sops.mac"):
 		r.skip(skipEncrypted, path, place, routingWords.MatchString(text))
+	case strings.HasSuffix(d.kind(), "List") && len(d.list("items")) == 0:
+		r.documents = append(r.documents, d) // An empty list is valid output of kubectl.
 	case d.value != nil:
 		r.documents = append(r.documents, flattenList(d)...)
 	}
 }
 
+// flattenList returns the items of a list kind or of an array of manifests, and otherwise d itself.
 func flattenList(d document) []document {
+	if array, _ := d.value.([]any); len(array) > 0 && (tree{array[0]}).has("apiVersion") {
+		d.value = map[string]any{"kind": "List", "items": array}
+	}
 	kind, isList := strings.CutSuffix(d.kind(), "List")
-	if !isList || d.name() != "" {
+	if !isList || !d.has("items") && d.name() != "" {
 		return []document{d}
 	}
 
@@ -254,6 +272,43 @@ func (r *fileReader) collect() *Objects {
 			seen[key] = d
 		}
 	}
+	r.noteMissingNamespaces()
+	r.noteInputWithoutManifests()
 	o.Skipped = groupSkipped(r.skipped)
 	return o
+}
+
+// noteMissingNamespaces reports the Ingresses and routes of several Helm releases that have no namespace. Helm adds
+// that only when it installs a release. Until then, conflicts between namespaces cannot be seen.
+func (r *fileReader) noteMissingNamespaces() {
+	var affected []document
+	releases := sets.New[string]()
+	for _, d := range r.documents {
+		labels := d.stringMap("metadata.labels")
+		hasHosts := d.kind() == "Ingress" || strings.HasSuffix(d.kind(), "Route")
+		if hasHosts && d.namespace() == "" && labels["app.kubernetes.io/managed-by"] == "Helm" {
+			affected = append(affected, d)
+			releases.Insert(d.path + " " + labels["app.kubernetes.io/instance"])
+		}
+	}
+
+	if releases.Len() > 1 {
+		for _, d := range affected {
+			r.skip(skipNamespace, d.path, d.title()+" was checked as if it were in default", true)
+		}
+	}
+}
+
+// noteInputWithoutManifests reports standard input that has only other text, such as a renderer's error.
+func (r *fileReader) noteInputWithoutManifests() {
+	isManifest := func(d document) bool { return d.path == stdinPath && d.kind() != "" }
+	if !r.visited.Has(stdinPath) || slices.ContainsFunc(r.documents, isManifest) {
+		return
+	}
+	for _, inputs := range r.skipped {
+		if slices.ContainsFunc(inputs, func(in SkippedInput) bool { return in.Path == stdinPath && in.Important }) {
+			return
+		}
+	}
+	r.skip(skipEmpty, stdinPath, "no manifest found", true)
 }

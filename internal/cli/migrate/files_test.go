@@ -234,3 +234,40 @@ func TestEncryptedSecretsLeaveTheCheckComplete(t *testing.T) {
 		t.Errorf("got %+v, want no important input", r.Skipped)
 	}
 }
+
+func TestReadFilesFindsWhatKubectlFinds(t *testing.T) {
+	const namespace = `{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}}`
+	const ingress = `{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "shop"}, "spec": {"rules": [{}]}}`
+	for name, input := range map[string]string{
+		"named list":             `{"apiVersion": "v1", "kind": "List", "metadata": {"name": "all"}, "items": [` + ingress + `]}`,
+		"array":                  "[" + ingress + "]",
+		"byte order mark":        "\ufeff" + namespace + ingress,
+		"comment on a separator": namespace + "\n---# next\n" + ingress,
+		"trailing text":          namespace + ingress + "\nWarning: deprecated",
+	} {
+		o, err := ReadFiles([]string{"-"}, strings.NewReader(input))
+		if err != nil || len(o.Ingresses) != 1 {
+			t.Errorf("%s: got %+v and error %v, want one Ingress", name, o, err)
+		}
+	}
+}
+
+func TestMisleadingInputMakesTheCheckIncomplete(t *testing.T) {
+	release := func(name string) string {
+		return "---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, spec: {rules: [{}]}, metadata: {name: " + name +
+			", labels: {app.kubernetes.io/managed-by: Helm, app.kubernetes.io/instance: " + name + "}}}\n"
+	}
+	for name, input := range map[string]string{
+		"error of the renderer":          "Error: chart not found",
+		"kustomization without a kind":   "resources: [ingress.yaml]",
+		"releases without any namespace": release("shop") + release("blog"),
+	} {
+		o, err := ReadFiles([]string{"-"}, strings.NewReader(input))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, important := countSkipped(o.Skipped); important == 0 {
+			t.Errorf("%s: nothing important was skipped", name)
+		}
+	}
+}

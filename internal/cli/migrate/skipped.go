@@ -37,6 +37,7 @@ var (
 	skipInvalid    = skipReason{"invalid", "correct the documents that are manifests"}
 	skipEncrypted  = skipReason{"encrypted", "pass the output of sops decrypt, or run git-crypt unlock"}
 	skipDuplicate  = skipReason{"duplicate", "check one cluster or overlay at a time"}
+	skipNamespace  = skipReason{"namespace", "check the cluster, or add metadata.namespace to the output of each release"}
 	skipRemovedAPI = skipReason{"removed-api", "convert them with kubectl convert"}
 
 	skipKustomize = skipReason{"kustomize", "run: kubectl kustomize DIRECTORY" + pipeToCheck}
