@@ -19,6 +19,9 @@ type desiredTarget struct {
 	// overQuota is true if the target exceeds the Tenant's quota. It is not added, but stays if
 	// already registered.
 	overQuota bool
+	// notReady is true for a control plane Machine that Cluster API does not report as ready. The
+	// provider's own check cannot tell if it is a TCP check, or if the API server refuses anonymous requests.
+	notReady bool
 	// missing explains why the target has no usable address.
 	missing *diagnostic.Problem
 	// drainTimeout limits how long open connections may continue during a drain. Zero means no limit.
@@ -69,6 +72,12 @@ func plan(s planInput) targetPlan {
 			serving[t.Address] = true
 		}
 	}
+	// Without a ready alternative, all targets serve: a first Machine becomes ready only after it has
+	// received traffic.
+	hasReadyTarget := slices.ContainsFunc(s.targets, func(t desiredTarget) bool {
+		return !t.notReady && !t.Draining && registered[t.Address].Health == TargetActive
+	})
+
 	var p targetPlan
 	known := map[string]bool{}
 	complete := s.complete
@@ -95,6 +104,13 @@ func plan(s planInput) targetPlan {
 				left := p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateRemoving, contract.StateRemoved)
 				status.State = left.State
 			}
+		case t.notReady && !t.Draining && hasReadyTarget:
+			known[t.Address] = true
+			if m, present := registered[t.Address]; present {
+				p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateUnhealthy, contract.StateUnhealthy)
+			}
+			status.State, status.Message = contract.StateUnhealthy, "Cluster API does not report the Machine as ready."
+			p.inProgress = true
 		case !t.Draining:
 			known[t.Address] = true
 			delete(s.stopped, t.Address)

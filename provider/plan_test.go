@@ -224,3 +224,35 @@ func TestPlan(t *testing.T) {
 		})
 	}
 }
+
+func TestMachineThatIsNotReadyServesOnlyWithoutAlternative(t *testing.T) {
+	first := desiredTarget{Target: Target{Name: "first", Address: "10.0.0.1", Weight: 1}}
+	second := desiredTarget{Target: Target{Name: "second", Address: "10.0.0.2", Weight: 1}, notReady: true}
+	for name, c := range map[string]struct {
+		first, second TargetHealth // "" if the target is not registered
+		want          string
+	}{
+		"joins":                 {first: TargetActive, want: "absent"},
+		"stops being ready":     {first: TargetActive, second: TargetActive, want: "draining"},
+		"the other one failed":  {first: TargetUnhealthy, want: "serving"},
+		"is the first to start": {want: "serving"},
+	} {
+		in := planInput{targets: []desiredTarget{first, second}, complete: true, stopped: map[string]time.Time{}}
+		for address, health := range map[string]TargetHealth{first.Address: c.first, second.Address: c.second} {
+			if health != "" {
+				in.registered = append(in.registered, TargetState{Address: address, Health: health})
+			}
+		}
+
+		got := "absent"
+		if want := plan(in).want; len(want) == 2 {
+			got = "serving"
+			if want[1].Draining {
+				got = "draining"
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: the Machine is %s, want %s", name, got, c.want)
+		}
+	}
+}

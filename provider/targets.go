@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
@@ -76,6 +77,7 @@ func (p *scope) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 	x := &g.Spec.Targets[i]
 	t := desiredTarget{Target: Target{Name: x.Name, Zone: x.Zone, Weight: x.EffectiveWeight(), Draining: g.IsDraining(i)}, disabled: disabled}
 	t.Address = addressOf(x, l.Spec.IPFamilies)
+	t.notReady = x.Ready != nil && !*x.Ready && g.Labels[v1alpha1.LabelGeneratedFrom] == string(targetstate.Machines)
 	_, err := netip.ParseAddr(t.Address)
 	switch {
 	case t.Address == "":

@@ -175,7 +175,7 @@ spec:
                     ready:
                       description: |-
                         ready is the readiness reported by the target's cluster. It is used only if the load balancer
-                        runs no health checks of its own. Defaults to true.
+                        runs no health checks of its own, or cannot rely on those of an API server. Defaults to true.
                       type: boolean
                     state:
                       description: state is the desired state of the target. Defaults

@@ -55,7 +55,7 @@ type Target struct {
 	// +kubebuilder:validation:Maximum=256
 	Weight *int32 `json:"weight,omitempty"`
 	// ready is the readiness reported by the target's cluster. It is used only if the load balancer
-	// runs no health checks of its own. Defaults to true.
+	// runs no health checks of its own, or cannot rely on those of an API server. Defaults to true.
 	// +optional
 	Ready *bool `json:"ready,omitempty"`
 	// state is the desired state of the target. Defaults to Serving.

@@ -344,6 +344,9 @@ func (c *Checker) check(s *state) {
 	defer c.mu.Unlock()
 	c.limiter.release(s)
 	if !s.removed && !c.closed {
+		if isInconclusive(result.err) {
+			result.err = c.judgeInconclusive(s, result.err, now)
+		}
 		s.history.record(result, now)
 		c.recordResult(s, result.err, now)
 		s.chargeFallback(now)

@@ -144,9 +144,13 @@ type fallbackRun struct {
 	connections int
 }
 
-// planFallback returns nil if s has no fallback or its health port is conclusive. The first failure
+// planFallback returns nil if s has no node ports or its health port is conclusive. The first failure
 // of that port therefore counts, but one failure does not remove a Node. The caller must hold c.mu.
 func (c *Checker) planFallback(s *state, now time.Time) *fallbackRun {
+	if s.Check.Lenient {
+		return nil
+	}
+
 	h := &s.history
 	starting := now.Before(h.bridged.Add(startupGrace))
 	var status statusError

@@ -19,8 +19,15 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// CheckOnce runs a probe once without a Checker. It returns nil if the check passes.
-func CheckOnce(p lb.Probe) error { return runProbe(p) }
+// CheckOnce runs a probe once without a Checker. It returns nil if the check passes, or if it is
+// lenient and the target is running.
+func CheckOnce(p lb.Probe) error {
+	err := runProbe(p)
+	if isInconclusive(err) {
+		return nil
+	}
+	return err
+}
 
 func runProbe(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)
@@ -58,10 +65,16 @@ func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) er
 		return nil
 	}
 	err := probeProtocol(conn, address, c)
-	if status := statusError(0); c.Lenient && !IsLocalError(err) && !errors.Is(err, errTimedOut) && (!errors.As(err, &status) || status < 500) {
-		return nil
+	if err == nil || !c.Lenient || IsLocalError(err) || errors.Is(err, errTimedOut) {
+		return err
 	}
-	return err
+	switch status := statusOf(err); {
+	case status == http.StatusTooManyRequests:
+		return nil // Removing a busy server would overload the others.
+	case status >= http.StatusInternalServerError:
+		return err
+	}
+	return inconclusiveError{err}
 }
 
 // lenientConnectTimeout caps the connect timeout of checks that set lb.Check.Lenient. Such a check
@@ -78,6 +91,12 @@ var (
 type statusError uint64
 
 func (s statusError) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
+
+// statusOf returns the HTTP status code in err, or 0 if it has none.
+func statusOf(err error) statusError {
+	status, _ := errors.AsType[statusError](err)
+	return status
+}
 
 // probeProtocol runs the HTTP or HTTPS part of a check.
 func probeProtocol(conn net.Conn, address string, c lb.Check) error {

@@ -63,9 +63,9 @@ type Check struct {
 	// AdditionalStatusCodes is a sorted, comma-separated list of HTTP status codes that pass in
 	// addition to 200-399.
 	AdditionalStatusCodes string
-	// Lenient makes an HTTP or HTTPS check tolerate errors such as a rejected TLS handshake or a 403.
-	// The check fails only if connecting fails or takes over a second, the response times out, or the
-	// status is 500 or above.
+	// Lenient marks the default check of an API server. It fails if connecting fails or takes over a
+	// second, the response times out, or the status is 500 or above. Other errors, such as status 401
+	// or 403, are inconclusive: see Fallback.
 	Lenient bool
 	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
 	// header carries no client address: it says UNKNOWN in version 1 and LOCAL in version 2.

@@ -5,11 +5,16 @@ import (
 	"slices"
 )
 
-// Fallback describes how to check Nodes whose health port is unreachable. The kernel forwards node
-// ports even if the process that serves the health port is stopped, absent or behind a firewall.
+// Fallback holds the evidence that decides a target's health when its check is inconclusive.
+//
+// For a Node whose health port is unreachable, that is its node ports. The kernel forwards them even
+// if the process that serves the health port is stopped, absent or behind a firewall. For an API
+// server that refuses a lenient check, it is the other servers and NotReady.
 type Fallback struct {
 	// Nodes is sorted. If Local is set, it holds only the Nodes that have a ready Pod.
 	Nodes []netip.Addr
+	// NotReady lists the Nodes that Cluster API does not report as ready. Only lenient checks use it.
+	NotReady []netip.Addr
 	// TCPPorts holds the TCP node ports of the pools that use the check, with one non-empty list for each
 	// namespace of the cluster.
 	TCPPorts [][]uint16

@@ -14,8 +14,8 @@ import (
 
 const kubeProxyHealthPort = 10256
 
-// Fallbacks returns the fallbacks for the checks of Nodes in s, a tenant's part of a Config. They
-// combine a port only with the targets for which s permits it.
+// Fallbacks returns the fallbacks for the checks of Nodes and API servers in s, a tenant's part of a
+// Config. They combine a port only with the targets for which s permits it.
 func (b *Builder) Fallbacks(id lb.TenantID, s *lb.Snapshot) lb.Fallbacks {
 	n := b.namespaces[string(id)]
 	if n == nil {
@@ -71,8 +71,13 @@ type fallbackCollector struct {
 	result    lb.Fallbacks
 }
 
-// add records the port of p, if its targets are Nodes. l is nil for the pool of a Route.
+// add records the port of p if its targets are Nodes, and their readiness if they are API servers. l is
+// nil for the pool of a Route.
 func (c *fallbackCollector) add(p *lb.Pool, protocol lb.Protocol, origin v1alpha1.Origin, l *clusterv1.LoadBalancer) {
+	if p != nil && p.Check.Lenient {
+		c.addAPIServers(p)
+		return
+	}
 	if p == nil || !c.checksNodes(p) {
 		return
 	}
@@ -93,6 +98,25 @@ func (c *fallbackCollector) add(p *lb.Pool, protocol lb.Protocol, origin v1alpha
 	default:
 		f.OtherPort = p.Port
 	}
+}
+
+func (c *fallbackCollector) addAPIServers(p *lb.Pool) {
+	key, group := fallbackKey{p.Group, p.Check}, c.snapshot.Groups[p.Group]
+	if c.byKey[key] != nil || group == nil {
+		return
+	}
+
+	f := newFallback(group, nil)
+	for i := range group.Targets {
+		if t := &group.Targets[i]; !t.Draining && !t.Ready {
+			f.NotReady = append(f.NotReady, t.Address)
+		}
+	}
+	if !p.FailOpen && len(f.NotReady) == len(f.Nodes) {
+		f.NotReady = nil // Otherwise, a first Machine could never get the traffic that makes it ready.
+	}
+	c.byKey[key] = f
+	c.result[p.Check] = append(c.result[p.Check], f)
 }
 
 func (c *fallbackCollector) addTCPPort(f *lb.Fallback, origin v1alpha1.Origin, port uint16) {

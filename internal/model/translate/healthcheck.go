@@ -91,7 +91,7 @@ func effectiveCheck(p lb.Protocol, port, apiPort uint16, own, group, class *clus
 	case p != lb.TCP:
 		return lb.Check{Kind: lb.CheckNone}
 	case apiPort != 0:
-		return readyz(apiPort)
+		return toCheck(Readyz(), apiPort)
 	}
 	return toCheck(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
 }
@@ -144,22 +144,21 @@ func ControlPlaneCheck(l *clusterv1.LoadBalancer) *clusterv1.HealthCheck {
 }
 
 // Readyz returns the default health check for API servers, an HTTPS request for /readyz. A server
-// also counts as healthy if it denies anonymous requests, does not serve /readyz or throttles the
-// request.
+// also passes if it allows no anonymous requests, does not serve /readyz or throttles the request.
+// Status 403 is not listed, because that is the answer of a server that is starting.
 func Readyz() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
-		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", AdditionalStatusCodes: []int32{401, 403, 404, 429},
+		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", AdditionalStatusCodes: []int32{401, 404, 429},
 		Interval: &metav1.Duration{Duration: readyzInterval}, Timeout: &metav1.Duration{Duration: readyzTimeout},
 		HealthyThreshold: lb.DefaultCheckRise, UnhealthyThreshold: lb.DefaultCheckFall,
 	}
 }
 
-// readyz returns the proxies' default health check for control plane Machines. The port may belong
-// to a non-HTTP server instead of the API server, so the check sets Lenient to tolerate that.
-func readyz(port uint16) lb.Check {
-	c := toCheck(Readyz(), port)
-	c.AdditionalStatusCodes, c.Lenient = "", true // Lenient already accepts these status codes.
-	return c
+// isReadyz reports whether c is Readyz, apart from its port and timing. The agent of a management
+// cluster spells that check out, and the proxies must treat it like the default.
+func isReadyz(c *clusterv1.HealthCheck) bool {
+	want := Readyz()
+	return c.Type == want.Type && c.Path == want.Path && slices.Equal(c.AdditionalStatusCodes, want.AdditionalStatusCodes)
 }
 
 // ProviderHealthCheck returns the single health check that a provider uses for all ports. It
@@ -224,6 +223,10 @@ func toCheck(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	out.Path = c.Path
 	if out.Path == "" {
 		out.Path = "/"
+	}
+	if isReadyz(c) {
+		out.Lenient = true // The proxies need more evidence than the status code to accept these answers.
+		return out
 	}
 	alive := slices.Clone(c.AdditionalStatusCodes)
 	slices.Sort(alive)

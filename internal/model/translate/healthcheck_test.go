@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -73,7 +74,7 @@ func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 // It must notice within 6 seconds, which loses as many requests as a full 2-second outage. A server
 // that takes 2 seconds to respond must still pass the check.
 func TestReadyzDetectsHungAPIServer(t *testing.T) {
-	c := readyz(6443)
+	c := toCheck(Readyz(), 6443)
 	latest := 11*c.Interval/10 + time.Duration(c.Fall)*c.Timeout // Jitter adds up to 10% to the interval.
 	if shared := latest / 3; shared > 2*time.Second {
 		t.Errorf("detection takes %s and loses %s of requests, want at most 2s lost", latest, shared)
@@ -162,13 +163,10 @@ func TestProviderHealthCheck(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
-	proxyCheck, providerCheck := readyz(6443), toCheck(Readyz(), 6443)
-	providerCheck.AdditionalStatusCodes = ""
-	providerCheck.Lenient = true
-	if proxyCheck != providerCheck {
-		t.Errorf("proxy check %+v differs from provider check %+v", proxyCheck, providerCheck)
+	if slices.Contains(Readyz().AdditionalStatusCodes, 403) {
+		t.Error("providers accept status 403, which a starting API server sends")
 	}
-	if _, fix := healthCheckError(Readyz()); fix != "" {
-		t.Errorf("Readyz is invalid: %s", fix)
+	if c := toCheck(Readyz(), 6443); !c.Lenient || c.AdditionalStatusCodes != "" {
+		t.Errorf("proxies run %+v, want a lenient check that accepts no error by its status alone", c)
 	}
 }

@@ -62,8 +62,11 @@ func (s servers) equal(o servers) bool {
 }
 
 func (s servers) check() lb.Check {
-	// An API server that rejects anonymous requests still shows that it is running.
-	return lb.Check{Kind: lb.CheckHTTPS, Port: s.Port, Path: "/readyz", AdditionalStatusCodes: "401,403", Interval: 2 * time.Second, Timeout: 2 * time.Second, Rise: 1, Fall: 2}
+	// An API server that allows no anonymous requests answers 401. It answers 403 while it starts.
+	return lb.Check{
+		Kind: lb.CheckHTTPS, Port: s.Port, Path: "/readyz", AdditionalStatusCodes: "401",
+		Interval: 2 * time.Second, Timeout: 2 * time.Second, Rise: 1, Fall: 2,
+	}
 }
 
 func (s servers) usable(h lb.Health) bool {

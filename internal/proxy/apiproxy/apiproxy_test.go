@@ -29,7 +29,7 @@ func TestProxyUsesFallbackOnlyWhileSavedServersAreUnready(t *testing.T) {
 	serve := func(name string) uint16 {
 		s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if name == "saved" && unready.Load() && r.URL.Path == "/readyz" {
-				w.WriteHeader(http.StatusInternalServerError)
+				w.WriteHeader(http.StatusForbidden) // The answer of an API server that is starting.
 			}
 			io.WriteString(w, name)
 		}))

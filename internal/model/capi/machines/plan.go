@@ -49,7 +49,7 @@ type Input struct {
 	// Cluster is the name of the Machines' Cluster, or "" if it is unknown.
 	Cluster string
 	// NoHealthChecks is true if the backend does not check targets. Their readiness is then copied
-	// from the Machines.
+	// from the Machines. So is that of a control plane, whose checks can be inconclusive.
 	NoHealthChecks bool
 	// ExternallyManaged is true if an external controller manages the load balancer and reads the
 	// desired state from Machine annotations.
@@ -242,7 +242,7 @@ func NewPlan(f Input) Plan {
 	for i := range out.Targets {
 		x := &out.Targets[i]
 		r := targetstate.Resolved{Name: x.Machine.Name, UID: x.Machine.UID, Zone: x.Machine.Zone, State: x.DesiredGroupState}
-		if f.NoHealthChecks {
+		if f.NoHealthChecks || l.Spec.Role == clusterv1.RoleControlPlane && f.Kind != targetstate.Nodes {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
 		if x.DesiredGroupState == v1alpha1.TargetServing && x.Machine.PauseReason() == "" {

@@ -3,17 +3,20 @@ package machines
 import (
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// A target's ready field follows its Machine's readiness only if the backend runs no health checks.
+// A target's ready field follows its Machine's readiness only if the backend runs no health checks, or
+// the targets are API servers.
 func TestReadyTargets(t *testing.T) {
 	no := false
 	for name, c := range map[string]struct {
 		says           string
 		was, want      *bool
 		fresh, checked bool
+		role           clusterv1.Role
 	}{
 		"ready":               {says: "True", was: &no},
 		"not ready":           {says: "False", want: &no},
@@ -23,9 +26,12 @@ func TestReadyTargets(t *testing.T) {
 		"new":                 {fresh: true},
 		"no condition":        {was: &no},
 		"checked by proxies":  {says: "False", was: &no, checked: true},
+		"API server":          {says: "False", want: &no, checked: true, role: clusterv1.RoleControlPlane},
+		"API server, unknown": {says: "Unknown", checked: true, role: clusterv1.RoleControlPlane},
 	} {
 		f := newInput(activeMachine("1", func(m *Machine) { m.Ready = c.says }))
 		f.NoHealthChecks = !c.checked
+		f.LoadBalancer.Spec.Role = c.role
 		f.Groups[0].Object.Spec.Targets[0].Ready = c.was
 		if c.fresh {
 			f.Groups[0].Object.Spec.Targets = nil
