@@ -12,6 +12,10 @@ rules:
 - apiGroups: [ipam.cluster.x-k8s.io]
   resources: [ipaddresses]
   verbs: [list, watch]
+# The in-cluster IPAM provider reports only here that a pool is exhausted.
+- apiGroups: [ipam.cluster.x-k8s.io]
+  resources: [inclusterippools, globalinclusterippools]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -2,17 +2,20 @@ package allocator
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// NodeTracker keeps an Allocator from allocating the addresses of the Tenants' Nodes. It handles informer
-// events, so that a new manager knows all Nodes before it allocates. It is safe for concurrent use.
+// NodeTracker keeps an Allocator from allocating the addresses of Nodes and Machines that are targets. It
+// handles informer events, so that a new manager knows them all before it allocates. It is safe for
+// concurrent use.
 type NodeTracker struct {
 	allocator *Allocator
 
@@ -20,7 +23,7 @@ type NodeTracker struct {
 	namespaces map[string]*namespaceNodes
 }
 
-// namespaceNodes holds the Tenants that claim a namespace, and its TargetGroups of Nodes, by name.
+// namespaceNodes holds the Tenants that claim a namespace, and its TargetGroups of Nodes and Machines, by name.
 type namespaceNodes struct {
 	tenants map[string]*v1alpha1.Tenant
 	groups  map[string]*v1alpha1.TargetGroup
@@ -51,7 +54,8 @@ func (t *NodeTracker) ForgetTenant(tenant *v1alpha1.Tenant) {
 
 // ObserveGroup handles an add or update event for a TargetGroup.
 func (t *NodeTracker) ObserveGroup(g *v1alpha1.TargetGroup) {
-	if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes {
+	isGenerated := targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
+	if !isGenerated && g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes {
 		t.ForgetGroup(g) // It may have had the label before.
 		return
 	}
@@ -89,12 +93,34 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 		return
 	}
 
+	t.allocator.SetOccupied("the Nodes or Machines of namespace "+namespace, n.hosts(namespace))
+}
+
+// hosts returns the addresses of the namespace's targets. A tenant can invent its own, so they are only claims.
+func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
 	var hosts ipam.Hosts
 	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
 		hosts.Quota = addressQuota(tenant)
 		hosts.Trusted, hosts.Claimed = translate.NodeAddresses(tenant, maps.Values(n.groups))
+		return hosts
 	}
-	t.allocator.SetOccupied("the Nodes of namespace "+namespace, hosts)
+
+	for _, g := range n.groups {
+		// An agent wrote the other groups. Their Tenant is gone, or has not been observed yet.
+		isFromManager := g.Annotations[v1alpha1.AnnotationOrigin] == "" && g.Status.Tenant == "" &&
+			g.Labels[v1alpha1.LabelGeneratedFrom] != ""
+		if !isFromManager {
+			continue
+		}
+		for i := range g.Spec.Targets {
+			v4, v6 := g.Spec.Targets[i].IPs()
+			hosts.Trusted = append(hosts.Trusted, v4, v6)
+		}
+	}
+	hosts.Trusted = slices.DeleteFunc(hosts.Trusted, func(a netip.Addr) bool { return !a.IsValid() })
+	slices.SortFunc(hosts.Trusted, netip.Addr.Compare)
+	hosts.Trusted = slices.Compact(hosts.Trusted)
+	return hosts
 }
 
 func addressQuota(tenant *v1alpha1.Tenant) int {

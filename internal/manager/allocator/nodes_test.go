@@ -36,3 +36,28 @@ func TestTenantBlocksNoMoreAddressesThanItsQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestPoolSkipsTheAddressesOfMachines(t *testing.T) {
+	for name, c := range map[string]struct {
+		annotations map[string]string
+		want        int64
+	}{
+		"in the hub":             {want: 1},
+		"from an unknown Tenant": {annotations: map[string]string{v1alpha1.AnnotationOrigin: "LoadBalancer/default/api"}},
+	} {
+		a := New(Options{UsageChanged: func(_, _ []string) {}})
+		addresses := ipam.Range{First: netip.MustParseAddr("192.0.2.1"), Last: netip.MustParseAddr("192.0.2.3")}
+		a.SetPools([]ipam.Pool{{Name: "public", Ranges: []ipam.Range{addresses}, MaxPerTenant: ipam.Unlimited}})
+
+		group := &v1alpha1.TargetGroup{}
+		group.Namespace = "clusters"
+		group.Labels = map[string]string{v1alpha1.LabelGeneratedFrom: "Machine"}
+		group.Annotations = c.annotations
+		group.Spec.Targets = []v1alpha1.Target{{Addresses: []string{"192.0.2.1"}}}
+		NewNodeTracker(a).ObserveGroup(group)
+
+		if got := a.CountsOf("public").Occupied; got != c.want {
+			t.Errorf("%s: the pool skips %d addresses, want %d", name, got, c.want)
+		}
+	}
+}

@@ -48,7 +48,9 @@ type poolState struct {
 	addressesPerPort     map[familyPort]int
 	servedBy             map[string]int // number of allocations that each proxy pool serves
 	overlaps             []string
-	// occupied holds the occupants of the addresses in the pool's ranges.
+	// offered is that of the pool's supply, or nil.
+	offered sets.Set[netip.Addr]
+	// occupied holds the occupants of the addresses in the pool's ranges, and in offered.
 	occupied map[netip.Addr]map[string]struct{}
 	// overLimit holds the occupants that claim more addresses than the pool skips for them.
 	overLimit sets.Set[string]

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Hosts holds the addresses of a group of hosts, in ascending order.
@@ -23,7 +24,7 @@ type Hosts struct {
 // SetOccupied replaces the addresses of a group of hosts, such as the Nodes of one cluster, and returns the
 // pools that this affects. occupant describes the group to the hub administrator.
 //
-// Range pools do not allocate these addresses. Existing allocations stay, because a tenant can list any
+// No pool allocates these addresses. Existing allocations stay, because a tenant can list any
 // address of its ranges as a Node.
 func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []string) {
 	previous := l.occupants[occupant]
@@ -53,9 +54,6 @@ func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []
 // countOccupied adds hosts to p.occupied if sign is 1, and removes them if sign is -1. It reports whether
 // the pool has any of them.
 func (p *poolState) countOccupied(occupant string, hosts Hosts, sign int) (found bool) {
-	if p.Leased {
-		return false // The DHCP server decides who has an address.
-	}
 	trusted, claimed := p.inRanges(hosts.Trusted), p.inRanges(hosts.Claimed)
 	accepted := len(claimed)
 	for _, limit := range []int{hosts.Quota, p.MaxPerTenant} {
@@ -75,10 +73,19 @@ func (p *poolState) countOccupied(occupant string, hosts Hosts, sign int) (found
 	return len(trusted)+len(claimed) > 0
 }
 
-// inRanges returns the addresses that are in the pool's ranges.
+// recountOccupied rebuilds the pool's index of occupied addresses.
+func (l *Allocations) recountOccupied(p *poolState) {
+	p.occupied = map[netip.Addr]map[string]struct{}{}
+	p.overLimit = sets.New[string]()
+	for occupant, hosts := range l.occupants {
+		p.countOccupied(occupant, hosts, 1)
+	}
+}
+
+// inRanges returns the addresses that are in the pool's ranges, or that its IPAM provider has offered.
 func (p *poolState) inRanges(addresses []netip.Addr) (inside []netip.Addr) {
 	for _, a := range addresses {
-		if p.allocator(a).index(a) >= 0 {
+		if p.offered.Has(a) || p.allocator(a).index(a) >= 0 {
 			inside = append(inside, a)
 		}
 	}
@@ -107,7 +114,7 @@ func (c *chooser) checkVacant(pool *poolState, a netip.Addr) *diagnostic.Problem
 	switch {
 	case c.isOccupied(pool, a):
 		return diagnostic.Problemf(clusterv1.ReasonAddressInUse,
-			"The address %s belongs to a Node, a proxy or a gateway. "+
+			"The address %s belongs to a Node, a Machine, a proxy or a gateway. "+
 				"Request another address, or ask the hub administrator to check the status of address pool %s.", a, pool.Name)
 	case c.search == forReplacement && c.avoids(a):
 		return diagnostic.Problemf(clusterv1.ReasonAddressInUse, "Address pool %s has no other address.", pool.Name)

@@ -6,8 +6,6 @@ import (
 	"math"
 	"net/netip"
 	"slices"
-
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // poolAt returns the pool, range index and range allocator for addr, or nil, -1, nil if no pool
@@ -96,11 +94,10 @@ func (l *Allocations) SetPools(pools []Pool) {
 		s.v4, s.v6 = newRangeAllocator(v4, cuts), newRangeAllocator(v6, cuts)
 		s.v4.setSubnets(p.Subnets)
 		s.v6.setSubnets(p.Subnets)
-		s.occupied = map[netip.Addr]map[string]struct{}{}
-		s.overLimit = sets.New[string]()
-		for occupant, hosts := range l.occupants {
-			s.countOccupied(occupant, hosts, 1)
+		if supply := l.supplies[p.Name]; supply != nil && p.UsesIPAM() {
+			s.offered = supply.offered
 		}
+		l.recountOccupied(s)
 		l.pools[p.Name] = s
 	}
 	l.syncSupplies()

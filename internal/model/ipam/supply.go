@@ -12,6 +12,7 @@ import (
 
 // supply holds the addresses that an IPAM provider has assigned to a pool.
 type supply struct {
+	offered   sets.Set[netip.Addr] // addresses, and those that collide with another use
 	addresses sets.Set[netip.Addr]
 	spare     sets.Set[netip.Addr] // the addresses without an Entry
 	status    *SupplyStatus
@@ -100,6 +101,8 @@ type Collision struct {
 	With string
 	// Allocated is true if the pool had already allocated the address, and therefore keeps it.
 	Allocated bool
+	// WithHost is true if a Node or Machine has the address. The provider's next address may be usable.
+	WithHost bool
 }
 
 // SetSupplied replaces the addresses that an IPAM provider has assigned to a pool. The pool does not
@@ -108,6 +111,12 @@ func (l *Allocations) SetSupplied(pool string, addresses []netip.Addr) (collisio
 	s := l.supplies[pool]
 	if s == nil {
 		return nil, false
+	}
+
+	p := l.pools[pool]
+	if offered := sets.New(addresses...); !offered.Equal(s.offered) {
+		s.offered, p.offered = offered, offered
+		l.recountOccupied(p)
 	}
 
 	collisions = map[netip.Addr]Collision{}
@@ -121,6 +130,10 @@ func (l *Allocations) SetSupplied(pool string, addresses []netip.Addr) (collisio
 			if !allocated {
 				continue
 			}
+		} else if l.isOccupied(p, address) {
+			occupants := slices.Sorted(maps.Keys(p.occupied[address]))
+			collisions[address] = Collision{With: diagnostic.List(occupants, 3), WithHost: true}
+			continue
 		}
 
 		accepted.Insert(address)
@@ -212,7 +225,7 @@ func (c *chooser) allocateSupplied(pool *poolState) ([]Step, *diagnostic.Problem
 
 	s := c.supplies[pool.Name]
 	for _, address := range slices.SortedFunc(maps.Keys(s.spare), netip.Addr.Compare) {
-		if !family.Has(address) || c.isKeptForHub(address) || c.promised.Has(address) {
+		if !family.Has(address) || c.isKeptForHub(address) || c.promised.Has(address) || c.isOccupied(pool, address) {
 			continue
 		}
 		// The pool keeps an excluded address too, because the provider would assign it again.

@@ -182,3 +182,29 @@ func TestSpecificIPAMAddressIsRefusedWithTheFix(t *testing.T) {
 		t.Errorf("got %d missing addresses, want no claim for a request that cannot succeed", got)
 	}
 }
+
+func TestIPAMAddressOfAHostIsNotAllocated(t *testing.T) {
+	first, second := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("192.0.2.8")
+	for name, c := range map[string]struct {
+		hosts Hosts
+		want  netip.Addr
+	}{
+		"Machine":                   {Hosts{Trusted: []netip.Addr{first}}, second},
+		"Nodes over a tenant quota": {Hosts{Claimed: []netip.Addr{first, second}, Quota: 1}, second},
+	} {
+		for _, hostsAreFirst := range []bool{true, false} {
+			l := withPools(ipamPool(t, "public", IPv4))
+			if !hostsAreFirst {
+				supplyPublic(l, first.String(), second.String())
+			}
+			l.SetOccupied("the hosts", c.hosts)
+			if hostsAreFirst && !supplyPublic(l, first.String(), second.String())[first].WithHost {
+				t.Errorf("%s: no collision is reported", name)
+			}
+
+			if got := decide(l, newRequest("a", "x", 80)).Entry.Address; got != c.want {
+				t.Errorf("%s, hosts first: %t: got %s, want %s", name, hostsAreFirst, got, c.want)
+			}
+		}
+	}
+}

@@ -3,6 +3,7 @@ package ipamclaim
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -59,9 +60,13 @@ func answers(claims []claim) []netip.Addr {
 
 // makePlan decides which claims to create and delete. A claim with an unusable answer is not
 // replaced while a request waits for it, because replacements could drain the provider's pool.
+//
+// A claim that got the address of a Node or Machine stays too, so that the provider does not offer
+// that address again. But another claim is added, or a tenant could stall the pool with one false Node.
 func makePlan(s snapshot) plan {
 	var p plan
-	awaited := map[ipam.Family]int{}
+	awaited, skipped := map[ipam.Family]int{}, map[ipam.Family]int{}
+	conflicts := map[ipam.Family]*diagnostic.Problem{}
 	seen := sets.New[netip.Addr]()
 	for _, c := range s.claims {
 		address, valid := c.address()
@@ -87,6 +92,11 @@ func makePlan(s snapshot) plan {
 		}
 		ref := poolRefFor(s.source, c.family)
 		current := ref != nil && *ref == c.poolRef
+		if current && collision.WithHost && s.demand.Missing[c.family] > 0 {
+			skipped[c.family]++
+			conflicts[c.family] = s.problemOf(c, collision)
+			continue
+		}
 		if current {
 			p.report(c.family, s.problemOf(c, collision))
 		}
@@ -106,8 +116,14 @@ func makePlan(s snapshot) plan {
 		if poolRefFor(s.source, family) == nil {
 			continue
 		}
-		for range min(s.demand.Missing[family], maxOpenClaims) - awaited[family] {
+		for range min(s.demand.Missing[family], maxOpenClaims-skipped[family]) - awaited[family] {
 			p.create = append(p.create, family)
+		}
+
+		// A skipped address matters only if the provider supplies no other.
+		if first := p.problemFor(family); conflicts[family] != nil && (first.Reason != "" || skipped[family] >= maxOpenClaims) {
+			first.Message = strings.TrimSpace(conflicts[family].Message + " " + first.Message)
+			first.Reason = conflicts[family].Reason
 		}
 	}
 
@@ -117,13 +133,17 @@ func makePlan(s snapshot) plan {
 	return p
 }
 
+// problemFor returns the field of the status for an IP family.
+func (p *plan) problemFor(family ipam.Family) *diagnostic.Problem {
+	if family == ipam.IPv4 {
+		return &p.status.IPv4
+	}
+	return &p.status.IPv6
+}
+
 // report records the first problem of an IP family.
 func (p *plan) report(family ipam.Family, problem *diagnostic.Problem) {
-	first := &p.status.IPv6
-	if family == ipam.IPv4 {
-		first = &p.status.IPv4
-	}
-	if problem != nil && first.Reason == "" {
+	if first := p.problemFor(family); problem != nil && first.Reason == "" {
 		*first = *problem
 	}
 }

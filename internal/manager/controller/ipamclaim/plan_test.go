@@ -61,6 +61,18 @@ func TestMakePlan(t *testing.T) {
 			collisions: map[netip.Addr]ipam.Collision{address: {With: "AddressPool other"}},
 			want:       outcome{reason: v1alpha1.ReasonIPAMAddressConflict},
 		},
+		"address of a Machine": {
+			claims:     []claim{answered},
+			demand:     missing(1),
+			collisions: map[netip.Addr]ipam.Collision{address: {With: "a Machine", WithHost: true}},
+			want:       outcome{create: 1},
+		},
+		"only the address of a Machine": {
+			claims:     []claim{answered, exhausted},
+			demand:     missing(1),
+			collisions: map[netip.Addr]ipam.Collision{address: {With: "a Machine", WithHost: true}},
+			want:       outcome{reason: v1alpha1.ReasonIPAMAddressConflict},
+		},
 		"collision after allocation": {
 			claims:     []claim{answered},
 			collisions: map[netip.Addr]ipam.Collision{address: {With: "AddressPool other", Allocated: true}},

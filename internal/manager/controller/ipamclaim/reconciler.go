@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -110,6 +111,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	state := r.pools[pool.Name]
 	state.setAges(claims, r.Now())
 	kept, returned := state.split(claims)
+	r.inferExhaustion(ctx, pool.Spec.IPAM.Namespace, kept)
 
 	collisions := r.Allocator.SetSupplied(pool.Name, answers(kept))
 	demand := r.Allocator.DemandOf(pool.Name)
@@ -194,6 +196,35 @@ func (r *Reconciler) readAddress(
 		return nil, fmt.Errorf("reading IPAddress %s: %w", key, err)
 	}
 	return address, nil
+}
+
+// inferExhaustion marks the unanswered claims of a provider's pool that reports no free address. The
+// in-cluster IPAM provider says so only in the pool's status, and sets no condition on the claim.
+func (r *Reconciler) inferExhaustion(ctx context.Context, namespace string, claims []claim) {
+	exhausted := map[v1alpha1.IPAMPoolReference]bool{}
+	for i := range claims {
+		c := &claims[i]
+		if c.answer != "" || c.refusal.Reason != "" || c.age < idleDelay {
+			continue
+		}
+		if _, known := exhausted[c.poolRef]; !known {
+			exhausted[c.poolRef] = r.isExhausted(ctx, namespace, c.poolRef)
+		}
+		if exhausted[c.poolRef] {
+			c.refusal.Reason = reasonExhausted
+		}
+	}
+}
+
+// isExhausted returns false if the provider's pool cannot be read, or does not count its addresses.
+func (r *Reconciler) isExhausted(ctx context.Context, namespace string, ref v1alpha1.IPAMPoolReference) bool {
+	kind := schema.GroupKind{Group: ref.APIGroup, Kind: ref.Kind}
+	pool, err := contract.Read(ctx, r.Reader, r.Client.RESTMapper(), kind, namespace, ref.Name)
+	if err != nil || pool == nil {
+		return false
+	}
+	free, counted, _ := unstructured.NestedInt64(pool.Object, "status", "ipAddresses", "free")
+	return counted && free == 0
 }
 
 // split separates the claims that are to be deleted, and forgets those that are gone.
