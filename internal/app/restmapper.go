@@ -7,23 +7,32 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/rest"
 	"k8s.io/utils/lru"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// refreshingMapper repeats API discovery before it reports that a kind does not exist. The embedded
-// mapper caches the versions of each group, so it misses CRDs that are installed later with a new
-// version. This is common for Cluster API providers, which share an API group with Fairlead.
+// preferredVersionTTL is how long the preferred version of a kind is cached.
+const preferredVersionTTL = time.Minute
+
+// refreshingMapper discovers the preferred version of a kind again from time to time. The embedded
+// mapper caches the versions of each group forever, so it misses CRDs that are installed later with a
+// new version. This is common for Cluster API providers, which share their API groups with Fairlead.
 type refreshingMapper struct {
 	meta.RESTMapper
-	versions func(group string) ([]string, error)
+	// versions returns the versions of an API group, with the preferred one first.
+	versions  func(group string) ([]string, error)
+	resources func(groupVersion string) (*metav1.APIResourceList, error)
+	// preferred maps a schema.GroupKind to its version.
+	preferred *cache.Expiring
 }
 
 // newRESTMapper is a controller-runtime MapperProvider. The mapper is safe for concurrent use.
@@ -36,9 +45,9 @@ func newRESTMapper(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 	if err != nil {
 		return nil, err
 	}
-	refreshing := refreshingMapper{m, func(group string) ([]string, error) {
+	versions := func(group string) ([]string, error) {
 		if group == "" { // The core group has only one version.
-			return nil, nil
+			return []string{"v1"}, nil
 		}
 		g := &metav1.APIGroup{}
 		// The RESTMapper interface does not pass a context.
@@ -50,8 +59,14 @@ func newRESTMapper(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 			return nil, fmt.Errorf("discovering API group %s in the hub: %w", group, err)
 		}
 		return versionsOf(g), nil
-	}}
-	return &pollingMapper{refreshingMapper: refreshing, resources: hub.ServerResourcesForGroupVersion, missing: lru.New(maxMissingKinds)}, nil
+	}
+	refreshing := refreshingMapper{
+		RESTMapper: m,
+		versions:   versions,
+		resources:  hub.ServerResourcesForGroupVersion,
+		preferred:  cache.NewExpiring(),
+	}
+	return &pollingMapper{refreshingMapper: refreshing, missing: lru.New(maxMissingKinds)}, nil
 }
 
 // versionsOf returns the versions of an API group, with the preferred one first.
@@ -65,23 +80,53 @@ func versionsOf(g *metav1.APIGroup) []string {
 	return out
 }
 
-// RESTMapping implements meta.RESTMapper. If no version is given, it tries all served versions in
-// order of preference.
+// RESTMapping implements meta.RESTMapper. If no version is given, it uses the most preferred one that
+// has the kind.
 func (k refreshingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
-	found, missing := k.RESTMapper.RESTMapping(kind, versions...)
-	if len(versions) > 0 || !meta.IsNoMatchError(missing) {
-		return found, missing
+	if len(versions) > 0 {
+		return k.RESTMapper.RESTMapping(kind, versions...)
 	}
-	served, err := k.versions(kind.Group)
+	if version, cached := k.preferred.Get(kind); cached {
+		return k.RESTMapper.RESTMapping(kind, version.(string))
+	}
+
+	version, err := k.firstServed(kind, nil)
 	if err != nil {
 		return nil, err
 	}
-	for _, v := range served {
-		if found, err := k.RESTMapper.RESTMapping(kind, v); !meta.IsNoMatchError(err) {
-			return found, err
+	if version == "" {
+		return nil, &meta.NoKindMatchError{GroupKind: kind}
+	}
+	k.preferred.Set(kind, version, preferredVersionTTL)
+	return k.RESTMapper.RESTMapping(kind, version)
+}
+
+// firstServed returns the first of the versions in which the hub serves a kind, or "". If none is
+// given, it checks all, in order of preference.
+func (k refreshingMapper) firstServed(kind schema.GroupKind, versions []string) (string, error) {
+	if len(versions) == 0 || slices.Contains(versions, "") {
+		var err error
+		versions, err = k.versions(kind.Group)
+		if err != nil {
+			return "", err
 		}
 	}
-	return nil, missing
+
+	hasKind := func(r metav1.APIResource) bool { return r.Kind == kind.Kind }
+	for _, version := range versions {
+		groupVersion := kind.WithVersion(version).GroupVersion().String()
+		list, err := k.resources(groupVersion)
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return "", fmt.Errorf("discovering the resources of %s in the hub: %w", groupVersion, err)
+		}
+		if slices.ContainsFunc(list.APIResources, hasKind) {
+			return version, nil
+		}
+	}
+	return "", nil
 }
 
 const maxMissingKinds = 64
@@ -90,7 +135,6 @@ const maxMissingKinds = 64
 // rebuilds the mappings of all API groups after each miss.
 type pollingMapper struct {
 	refreshingMapper
-	resources func(groupVersion string) (*metav1.APIResourceList, error)
 	// missing holds the errors of the lookups that found no match.
 	missing *lru.Cache
 	// polling serializes the lookups of missing kinds. Several controllers poll the same path, and each
@@ -104,7 +148,7 @@ func (p *pollingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (
 	if noMatch, ok := p.missing.Get(key); ok {
 		p.polling.Lock()
 		defer p.polling.Unlock()
-		if p.isAbsent(kind, versions) {
+		if served, err := p.firstServed(kind, versions); err == nil && served == "" {
 			return nil, noMatch.(error)
 		}
 	}
@@ -118,28 +162,4 @@ func (p *pollingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (
 		p.missing.Add(key, err)
 	}
 	return mapping, err
-}
-
-// isAbsent reports whether the hub confirms that it serves a kind in none of the versions. If none is
-// given, it checks all.
-func (p *pollingMapper) isAbsent(kind schema.GroupKind, versions []string) bool {
-	if len(versions) == 0 || slices.Contains(versions, "") {
-		var err error
-		versions, err = p.versions(kind.Group)
-		if err != nil {
-			return false
-		}
-	}
-
-	hasKind := func(r metav1.APIResource) bool { return r.Kind == kind.Kind }
-	for _, version := range versions {
-		list, err := p.resources(kind.WithVersion(version).GroupVersion().String())
-		if apierrors.IsNotFound(err) {
-			continue
-		}
-		if err != nil || slices.ContainsFunc(list.APIResources, hasKind) {
-			return false
-		}
-	}
-	return true
 }

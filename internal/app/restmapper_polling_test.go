@@ -15,9 +15,11 @@ func TestMissingKindIsMappedOnceDiscoveryListsIt(t *testing.T) {
 	mappings := meta.NewDefaultRESTMapper(nil)
 	served := &metav1.APIResourceList{}
 	mapper := pollingMapper{
-		refreshingMapper: refreshingMapper{RESTMapper: mappings},
-		resources:        func(string) (*metav1.APIResourceList, error) { return served, nil },
-		missing:          lru.New(1),
+		refreshingMapper: refreshingMapper{
+			RESTMapper: mappings,
+			resources:  func(string) (*metav1.APIResourceList, error) { return served, nil },
+		},
+		missing: lru.New(1),
 	}
 	isMissing := func() bool {
 		_, err := mapper.RESTMapping(kind.GroupKind(), kind.Version)
@@ -53,12 +55,14 @@ func TestLookupsOfMissingKindStaySerializedDuringOutage(t *testing.T) {
 	embedded := &failingMapper{err: &meta.NoKindMatchError{GroupKind: kind}}
 	polls := 0
 	mapper := pollingMapper{
-		refreshingMapper: refreshingMapper{RESTMapper: embedded},
-		missing:          lru.New(1),
-		resources: func(string) (*metav1.APIResourceList, error) {
-			polls++
-			return nil, unavailable
+		refreshingMapper: refreshingMapper{
+			RESTMapper: embedded,
+			resources: func(string) (*metav1.APIResourceList, error) {
+				polls++
+				return nil, unavailable
+			},
 		},
+		missing: lru.New(1),
 	}
 	if _, err := mapper.RESTMapping(kind, "v1"); !meta.IsNoMatchError(err) {
 		t.Fatalf("got %v, want a no-match error", err)
