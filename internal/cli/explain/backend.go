@@ -24,6 +24,17 @@ func findDelegatedOwner(o *inspect.Objects, a netip.Addr) *clusterv1.LoadBalance
 	return nil
 }
 
+// providerStage reports whether a provider's load balancer has a target that accepts connections.
+func providerStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
+	r := output.Stage{Name: "targets", State: output.Skipped, Message: "for target health, see status.targets of " + o.DescribeBackend(l).Owner}
+	degraded := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
+	if degraded != nil && (degraded.Reason == clusterv1.ReasonNoActiveTargets || degraded.Reason == clusterv1.ReasonNoTargets) {
+		r.Evidence = []output.Evidence{{State: output.Warning, Text: r.Message}}
+		r.State, r.Reason, r.Message = output.Broken, degraded.Reason, degraded.Message
+	}
+	return r
+}
+
 // readinessStage counts the ready targets of a LoadBalancer that is implemented by a Service in the
 // hub. No proxy checks these targets, so it uses their ready field.
 func readinessStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {

@@ -27,8 +27,7 @@ func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 		r.Message = "target health is reported by the external controller that manages this load balancer"
 		return r
 	case translate.HealthFromResource:
-		r.Message = "for target health, see status.targets of " + o.DescribeBackend(l).Owner
-		return r
+		return providerStage(o, l)
 	}
 	if !o.CanEvaluateTargets() {
 		return groupStatusStage(o, l)

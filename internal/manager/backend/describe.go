@@ -220,7 +220,15 @@ func trafficFailure(req *Request, b Status) *diagnostic.Problem {
 		return down
 	}
 
-	switch forService := translate.ForService(req.LoadBalancer); {
+	forService := translate.ForService(req.LoadBalancer)
+	for _, p := range b.Ignored {
+		// A new control plane has no targets, which must not hide that its endpoint cannot work.
+		if !forService && translate.IsAddressFailure(p.Reason) {
+			return &diagnostic.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
+		}
+	}
+
+	switch {
 	case !translate.NeedsTargets(req.LoadBalancer):
 		if problem := backendFailure(req, b.addressesByTargetFamily()); problem != nil {
 			return problem
@@ -288,6 +296,12 @@ func targetSyncProblem(kind targetstate.Kind, s *clusterv1.LoadBalancerStatus) d
 		return diagnostic.Problem{}
 	case c.Status != metav1.ConditionTrue:
 		return diagnostic.Problem{Reason: c.Reason, Message: c.Message}
+	case len(s.Targets) == 0 && kind == targetstate.Machines:
+		return diagnostic.Problem{
+			Reason: clusterv1.ReasonNoTargets,
+			Message: "no Machine matches the selector, so connections are refused; this is expected while the Cluster is being " +
+				"created or deleted. Otherwise, label the intended targets, or correct the selector",
+		}
 	case len(s.Targets) == 0:
 		return diagnostic.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; label the intended targets, or correct the selector", kind)}
 	case len(s.ActiveTargets) == 0:

@@ -19,6 +19,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+const vSphereCluster = `---
+{apiVersion: infrastructure.cluster.x-k8s.io/v1beta2, kind: VSphereCluster, metadata: {name: my-cluster, namespace: default}}`
+
 // TestAWSExamples applies the examples to a hub that runs the manager and the provider's binary.
 func TestAWSExamples(t *testing.T) {
 	t.Parallel()
@@ -28,7 +31,7 @@ func TestAWSExamples(t *testing.T) {
 	for _, e := range []example{
 		{"network", "AWSCluster", onAWS, instanceAddresses[:2]},
 		{"classic", "AWSCluster", strings.ReplaceAll(onAWS, networkKind, classicKind), instanceAddresses[:2]},
-		{"vsphere", "VSphereCluster", readFile(t, "../examples/vsphere.yaml"), []string{"192.168.0.10", "192.168.0.11"}},
+		{"vsphere", "VSphereCluster", readFile(t, "../examples/vsphere.yaml") + vSphereCluster, []string{"192.168.0.10", "192.168.0.11"}},
 		{"class", "AWSCluster", readFile(t, "testdata/class.yaml"), instanceAddresses[:2]},
 		{"classic-class", "AWSCluster", strings.NewReplacer(networkKind, classicKind, "nlb", "elb", "targetType: instance", "scheme: internal").Replace(readFile(t, "testdata/class.yaml")), instanceAddresses[:2]},
 	} {

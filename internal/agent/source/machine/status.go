@@ -27,7 +27,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 		s.TargetSelector = diagnostic.Truncate(selector.String(), 4000)
 	}
 	if hubCopy != nil && hubCopy.DeletionTimestamp == nil {
-		s.Addresses, s.Ports = hubCopy.Status.Addresses, hubCopy.Status.Ports
+		s.Addresses, s.Ports, s.AnnouncedBy = hubCopy.Status.Addresses, hubCopy.Status.Ports, hubCopy.Status.AnnouncedBy
 		for _, kind := range mirroredConditions {
 			c := meta.FindStatusCondition(hubCopy.Status.Conditions, kind)
 			if c == nil {
@@ -79,6 +79,8 @@ func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string 
 		return "the hub was replaced, and the new hub does not serve the LoadBalancer yet"
 	case !IsProgrammed(hubCopy), !equality.Semantic.DeepEqual(l.Status.Addresses, hubCopy.Status.Addresses):
 		return "the hub's copy of this LoadBalancer is not programmed yet, or has different addresses"
+	case translate.AddressFailure(hubCopy) != "":
+		return translate.AddressFailure(hubCopy)
 	}
 	return ""
 }

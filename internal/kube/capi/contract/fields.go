@@ -3,6 +3,8 @@ package contract
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/capi/endpoint"
@@ -73,6 +75,22 @@ func Endpoint(o *unstructured.Unstructured) endpoint.HostPort {
 	return endpoint.HostPort{Host: host, Port: int32(port)}
 }
 
+// KubeadmEndpoint returns the endpoint in the kubeadm configuration of a control plane object, which takes
+// precedence over the Cluster's on the Machines. It returns the zero value if there is none. The object may be nil.
+func KubeadmEndpoint(controlPlane *unstructured.Unstructured) endpoint.HostPort {
+	if controlPlane == nil {
+		return endpoint.HostPort{}
+	}
+	value, _, _ := unstructured.NestedString(controlPlane.Object, "spec", "kubeadmConfigSpec", "clusterConfiguration", "controlPlaneEndpoint")
+	if value == "" {
+		return endpoint.HostPort{}
+	}
+	if parsed, err := endpoint.Parse(value); err == nil {
+		return parsed
+	}
+	return endpoint.HostPort{Host: value, Port: BindPort(controlPlane)}
+}
+
 // ValidEndpoint is like Endpoint, but returns the zero value if the port is out of range.
 func ValidEndpoint(o *unstructured.Unstructured) clusterv1.Endpoint {
 	if e := Endpoint(o); e.Port >= 0 && e.Port <= 65535 {
@@ -86,12 +104,47 @@ func SetEndpoint(o *unstructured.Unstructured, e endpoint.HostPort) error {
 	return unstructured.SetNestedMap(o.Object, map[string]any{"host": e.Host, "port": int64(e.Port)}, "spec", "controlPlaneEndpoint")
 }
 
-// APIServerPort returns the port on which the API servers of a Cluster listen.
-func APIServerPort(cluster *unstructured.Unstructured) int32 {
-	if n, _, err := unstructured.NestedInt64(cluster.Object, "spec", "clusterNetwork", "apiServerPort"); err == nil && n > 0 && n <= 65535 {
-		return int32(n)
+// EndpointPort returns the port for the load balancer of a Cluster that has no endpoint yet.
+// Infrastructure providers read it from spec.clusterNetwork.apiServerPort. Although Cluster API describes
+// that field as the port that API servers bind, the control plane providers ignore it: see BindPort.
+func EndpointPort(cluster *unstructured.Unstructured) int32 {
+	return portAt(cluster, "spec.clusterNetwork.apiServerPort")
+}
+
+// BindPort returns the port on which the API servers of a control plane object listen. The object
+// may be nil.
+func BindPort(controlPlane *unstructured.Unstructured) int32 {
+	if controlPlane == nil {
+		return DefaultAPIServerPort
+	}
+	switch controlPlane.GetKind() {
+	case "KubeadmControlPlane":
+		return portAt(controlPlane, "spec.kubeadmConfigSpec.initConfiguration.localAPIEndpoint.bindPort")
+	case "KThreesControlPlane":
+		return portAt(controlPlane, "spec.kthreesConfigSpec.serverConfig.httpsListenPort")
+	case "K0sControlPlane":
+		return portAt(controlPlane, "spec.k0sConfigSpec.k0s.spec.api.port")
 	}
 	return DefaultAPIServerPort
+}
+
+// JoinBindPort is like BindPort for the Machines after the first. Only kubeadm configures them separately.
+func JoinBindPort(controlPlane *unstructured.Unstructured) int32 {
+	if controlPlane == nil || controlPlane.GetKind() != "KubeadmControlPlane" {
+		return BindPort(controlPlane)
+	}
+	return portAt(controlPlane, "spec.kubeadmConfigSpec.joinConfiguration.controlPlane.localAPIEndpoint.bindPort")
+}
+
+// portAt returns the port in a field, which is a number or a string. It returns DefaultAPIServerPort
+// if the field is not set or is invalid.
+func portAt(o *unstructured.Unstructured, path string) int32 {
+	value, _, _ := unstructured.NestedFieldNoCopy(o.Object, strings.Split(path, ".")...)
+	port, err := strconv.ParseUint(fmt.Sprint(value), 10, 16)
+	if err != nil || port == 0 {
+		return DefaultAPIServerPort
+	}
+	return int32(port)
 }
 
 // InfrastructureProvisioned reports whether a Cluster's infrastructure is ready. It is true for a

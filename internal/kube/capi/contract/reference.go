@@ -19,6 +19,8 @@ type Reference struct {
 	Name string
 	// Object is set by Resolve. It is nil if the object does not exist or access is forbidden.
 	Object *unstructured.Unstructured
+	// Missing is set by Resolve if the object is known not to exist.
+	Missing bool
 }
 
 // String returns the kind and the name.
@@ -78,10 +80,11 @@ func Resolve(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, 
 	if !ok {
 		return ref, nil
 	}
-	var err error
-	if ref.Object, err = Read(ctx, reader, mapper, ref.Kind, cluster.GetNamespace(), ref.Name); apierrors.IsForbidden(err) {
+	object, err := Read(ctx, reader, mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
+	if apierrors.IsForbidden(err) {
 		return ref, nil
 	}
+	ref.Object, ref.Missing = object, object == nil && err == nil
 	return ref, err
 }
 

@@ -60,13 +60,14 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 
 // pinAddresses writes the allocated addresses to spec.addresses, so that the LoadBalancer gets the
 // same ones after a move to another hub. It skips LoadBalancers that an agent manages, that request
-// other addresses, or whose address a DHCP server or an external load balancer can change.
+// other addresses, whose address a DHCP server or an external load balancer can change, or whose
+// address is not their Cluster's endpoint yet.
 func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, allocation allocator.Result) error {
 	// Omit the placeholders for the proxies' own addresses, which spec.addresses cannot request.
 	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 })
 	foreign := func(a string) bool { return !slices.Contains(allocated, a) }
 	canChange := func(e ipam.Entry) bool { return e.External != nil || b.Allocator.IsLeased(e.Pool) }
-	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(allocated) <= len(l.Spec.Addresses) ||
+	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || translate.AwaitsPublication(l) || len(allocated) <= len(l.Spec.Addresses) ||
 		slices.ContainsFunc(l.Spec.Addresses, foreign) || slices.ContainsFunc(allocation.Entries, canChange) {
 		return nil
 	}

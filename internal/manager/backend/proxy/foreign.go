@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -55,7 +56,8 @@ func (b *Backend) syncForeign(pool string) {
 	b.neighbors.foreign[pool] = foreign
 }
 
-// replaceableAddresses returns the value of n.Foreign.
+// replaceableAddresses returns the addresses of a request that the allocator may exchange for others.
+// Another host answers for each, it was allocated recently, and nothing but a status refers to it.
 func (b *Backend) replaceableAddresses(ctx context.Context, n ipam.Request) (addresses []netip.Addr) {
 	b.neighbors.mu.Lock()
 	foreign := b.neighbors.foreign[n.ProxyPool]
@@ -97,7 +99,7 @@ func canMove(l *clusterv1.LoadBalancer, address netip.Addr) bool {
 		named := parseAddresses(slices.Concat(l.Spec.Addresses, l.Spec.PublishedAddresses))
 		return !slices.Contains(named, address)
 	}
-	return false // The address may be a control plane endpoint.
+	return translate.AwaitsPublication(l) // Otherwise, the address may be a control plane endpoint.
 }
 
 // reportReplacement adds a warning to s while a replacement address is new. Agents turn it into an event.

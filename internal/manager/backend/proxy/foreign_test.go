@@ -6,6 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestOnlyAutomaticAddressesOfTenantObjectsCanMove(t *testing.T) {
@@ -29,5 +30,19 @@ func TestOnlyAutomaticAddressesOfTenantObjectsCanMove(t *testing.T) {
 		if got := canMove(l, address); got != c.want {
 			t.Errorf("origin %q: canMove = %t, want %t", c.origin, got, c.want)
 		}
+	}
+}
+
+func TestControlPlaneAddressCanMoveUntilItIsPublished(t *testing.T) {
+	address := netip.MustParseAddr("192.0.2.1")
+	l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, ClusterName: "prod"}}
+	l.OwnerReferences = []metav1.OwnerReference{{Kind: "Cluster", Name: "prod"}}
+	if !canMove(l, address) {
+		t.Error("the address of an unpublished endpoint cannot be replaced")
+	}
+
+	l.Spec.Endpoint = &clusterv1.Endpoint{Host: address.String(), Port: 6443}
+	if canMove(l, address) {
+		t.Error("the address of a published endpoint can be replaced")
 	}
 }

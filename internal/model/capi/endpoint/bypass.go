@@ -50,6 +50,15 @@ func belongsElsewhere(h HostPort, chosenBy provenance) bool {
 	return chosenBy == chosenByProvider || chosenBy == chosenByUnknown && !h.IsIP()
 }
 
+// UnusedEndpoint returns the endpoint that a user has set on i if it differs from the Cluster's, and otherwise
+// the zero value. It omits the kinds that need an endpoint, for which Decide reports a mismatch. i may be nil.
+func (i *InfraCluster) UnusedEndpoint(cluster HostPort) HostPort {
+	if i.provenance() != chosenByUser || InfraRuleFor(i.Group, i.Kind).Policy != PolicyIgnore || i.Endpoint.Equivalent(cluster) {
+		return HostPort{}
+	}
+	return i.Endpoint
+}
+
 // IsIP reports whether the host is an IP address.
 func (h HostPort) IsIP() bool {
 	_, err := netip.ParseAddr(h.Host)

@@ -164,10 +164,17 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 		return gen.HostPort
 	case l == nil, primary != nil:
 		return HostPort{}
+	case f.Missing != "":
+		p.WaitReason = fmt.Sprintf("waiting for %s, which does not exist yet", f.Missing)
 	case l.Spec.IsEmpty() && l.Allocated.IsEmpty():
 		p.WaitReason = fmt.Sprintf("LoadBalancer %s has no address yet", l.Name)
 	case !l.Programmed:
 		p.WaitReason = fmt.Sprintf("LoadBalancer %s is not programmed yet", l.Name)
+	case l.UnusableReason != "":
+		p.WaitReason = fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", l.Name, l.UnusableReason)
+	case f.competesWithInfraCluster():
+		p.WaitReason = fmt.Sprintf("%s %s specifies the endpoint %s, which Cluster API copies to the Cluster: "+
+			"request that address in the spec.addresses of LoadBalancer %s", f.InfraCluster.Kind, f.InfraCluster.Name, f.InfraCluster.Endpoint, l.Name)
 	case l.WaitsForDNS:
 		p.WaitReason = fmt.Sprintf("%s does not resolve to LoadBalancer %s yet; see its DNSResolvable condition", l.Spec.Host, l.Name)
 	case l.UnverifiedReason != "":
@@ -178,6 +185,13 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 		return l.Allocated
 	}
 	return HostPort{}
+}
+
+// competesWithInfraCluster reports whether a user has set an endpoint on the InfraCluster, and the
+// LoadBalancer has only an allocated address that differs. Publishing that would race with Cluster API.
+func (f *Input) competesWithInfraCluster() bool {
+	i, l := f.InfraCluster, f.LoadBalancer
+	return i.provenance() == chosenByUser && i.Endpoint.IsComplete() && l.Spec.IsEmpty() && !i.Endpoint.Equivalent(l.Allocated)
 }
 
 // publish plans to write the desired endpoint to the Cluster, unless it conflicts with an endpoint

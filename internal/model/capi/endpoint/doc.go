@@ -17,8 +17,9 @@
 //     several ClusterEndpoints, exactly one must set spec.primary, and the Cluster uses that one.
 //   - Until a user creates a ClusterEndpoint, the controller generates one. Its owner is the
 //     object that supplied the endpoint.
-//   - The endpoint is published as soon as the load balancer listens, before any target is healthy,
-//     because the first control plane Machine waits for it.
+//   - The endpoint is published before any target is healthy, because the first control plane Machine
+//     waits for it. It is permanent, so the load balancer must listen on a usable address, and the
+//     objects that the Cluster refers to must exist.
 //   - Once a kubeconfig or Machine uses the endpoint, a user must accept any change with an
 //     annotation. The endpoint is embedded in certificates, kubeconfigs and kubelet configuration.
 //   - Host and port are written together, because Cluster API clears an incomplete endpoint.

@@ -96,10 +96,13 @@ type LoadBalancer struct {
 	Addresses []string
 	// Programmed is true if the load balancer is listening, even if it has no targets.
 	Programmed bool
+	// UnusableReason says why clients cannot reach the address although the load balancer is listening,
+	// or is empty.
+	UnusableReason string
 	// WaitsForDNS is true if spec.waitForDNS is set and the host in Spec does not resolve yet.
 	WaitsForDNS bool
-	// UnverifiedReason is set if the agent could not confirm with the hub that Programmed is still
-	// true.
+	// UnverifiedReason is set if the status may not be final: the agent could not confirm it with the
+	// hub, or the proxies may yet find the address on another host.
 	UnverifiedReason string
 	// Provider is the provider object that implements the LoadBalancer. It is nil if another backend,
 	// such as the proxies, serves the LoadBalancer.
@@ -130,6 +133,9 @@ type Input struct {
 	// PauseReason is set while the Cluster is paused or being deleted, and during clusterctl move. It
 	// prevents all writes.
 	PauseReason string
+	// Missing names an object that the Cluster refers to and that does not exist yet, or is empty. It may
+	// specify an endpoint or a port.
+	Missing string
 	// Cluster is the Cluster's spec.controlPlaneEndpoint.
 	Cluster HostPort
 	// InUse is true if a kubeconfig Secret or a Machine was created with the Cluster's endpoint.

@@ -44,6 +44,9 @@ type InfraRule struct {
 	// Alternative is a clause that says how to use Fairlead with a kind that always creates its own
 	// endpoint. It may be empty.
 	Alternative string
+	// OwnsNetwork is true if deleting the InfraCluster deletes subnets or security groups, which fails
+	// while a provider's load balancer uses them.
+	OwnsNetwork bool
 }
 
 // infrastructure is the API group of most Cluster API infrastructure providers.
@@ -54,7 +57,7 @@ const infrastructure = "infrastructure.cluster.x-k8s.io"
 // August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func InfraRules() []InfraRule {
 	return []InfraRule{
-		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{
+		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, OwnsNetwork: true, Settings: []Setting{
 			{Field: "spec.controlPlaneLoadBalancer.loadBalancerType", Required: "disabled", Default: "classic"},
 		}},
 		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{

@@ -2,7 +2,6 @@ package endpoint
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -17,13 +16,6 @@ func DefaultAdditionalPorts(controlPlaneKind string) []int32 {
 		return []int32{8132, 9443} // Konnectivity and the join API.
 	}
 	return nil
-}
-
-// RejectsAnonymousRequests reports whether the API servers of a control plane kind answer /readyz
-// with status 401 by default. A health check then sees that a server responds, but not whether it
-// is ready.
-func RejectsAnonymousRequests(controlPlaneKind string) bool {
-	return slices.Contains([]string{"K0sControlPlane", "KThreesControlPlane", "RKE2ControlPlane", "TalosControlPlane"}, controlPlaneKind)
 }
 
 // maxAdditionalPorts limits the work for one annotation, which could list tens of thousands.

@@ -13,3 +13,14 @@ spec:
     storage: true
     schema:
       openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: vsphereclusters.infrastructure.cluster.x-k8s.io
+spec:
+  group: infrastructure.cluster.x-k8s.io
+  names: {kind: VSphereCluster, plural: vsphereclusters}
+  scope: Namespaced
+  versions:
+  - {name: v1beta2, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}

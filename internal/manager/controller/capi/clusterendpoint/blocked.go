@@ -1,13 +1,16 @@
 package clusterendpoint
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/targetstate"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -19,19 +22,71 @@ const (
 	// EventEndpointBlocked: the Cluster cannot get or use the LoadBalancer's endpoint; follow the fix in
 	// the message.
 	EventEndpointBlocked = "ControlPlaneEndpointBlocked"
-	// EventPortMissing: the LoadBalancer lacks a port that nodes need to join the Cluster; add it to the
-	// LoadBalancer's spec.ports.
+	// EventPortMissing: the LoadBalancer does not forward to the API server's port, or lacks a port that
+	// nodes need to join the Cluster; correct the LoadBalancer's spec.ports.
 	EventPortMissing = "ControlPlanePortMissing"
+	// EventEndpointUnused: the InfraCluster or control plane object specifies another endpoint than the
+	// Cluster has; remove it from the manifests.
+	EventEndpointUnused = "ControlPlaneEndpointUnused"
+	// EventDeletionBlocked: a load balancer that serves something else may keep the Cluster's network from
+	// being deleted; delete or move the LoadBalancer in the message.
+	EventDeletionBlocked = "LoadBalancerBlocksDeletion"
 )
 
 // reportBlocked records events on a Cluster that waits for something that will not happen by itself.
-func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, plan rules.Plan) {
+func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet, plan rules.Plan) {
 	if cause := blockedCause(c, control, f, plan); cause != "" {
 		r.recordEvent(c, "Warning", EventEndpointBlocked, diagnostic.Sentence(cause))
 	}
-	if cause := missingPortCause(c, control, f.primary); cause != "" {
+	if cause := cmp.Or(bindPortCause(control, f.primary), missingPortCause(c, control, f.primary)); cause != "" {
 		r.recordEvent(c, "Warning", EventPortMissing, diagnostic.Sentence(cause))
 	}
+	if cause := unusedEndpointCause(c, infra, control); cause != "" && f.primary != nil {
+		r.recordEvent(c, "Warning", EventEndpointUnused, diagnostic.Sentence(cause))
+	}
+}
+
+// unusedEndpointCause returns a message if the manifests specify an endpoint that the Cluster does not
+// have, and "" otherwise.
+func unusedEndpointCause(c *unstructured.Unstructured, infra, control contract.Reference) string {
+	current := contract.Endpoint(c)
+	if !current.IsComplete() {
+		return ""
+	}
+
+	if unused := infra.InfraCluster().UnusedEndpoint(current); unused.IsComplete() {
+		return fmt.Sprintf("the endpoint %s of %s is not used, because the Cluster has %s: remove it from the manifests", unused, infra, current)
+	}
+	if other := contract.Endpoint(control.Object); other.IsComplete() && !other.Equivalent(current) {
+		return fmt.Sprintf("the endpoint %s of %s is not used, because the Cluster has %s: remove it from the manifests", other, control, current)
+	}
+	if other := contract.KubeadmEndpoint(control.Object); other.IsComplete() && !other.Equivalent(current) {
+		return fmt.Sprintf("the Machines do not use the Cluster's endpoint %s, because %s specifies %s: "+
+			"remove its clusterConfiguration.controlPlaneEndpoint", current, control, other)
+	}
+	return ""
+}
+
+// bindPortCause returns a message if l does not forward to the port of the API servers, and "" otherwise.
+// l may be nil.
+func bindPortCause(control contract.Reference, l *clusterv1.LoadBalancer) string {
+	if l == nil || control.Object == nil {
+		return ""
+	}
+
+	first, later := contract.BindPort(control.Object), contract.JoinBindPort(control.Object)
+	if first != later {
+		return fmt.Sprintf("the first API server of %s listens on port %d and the others on %d: "+
+			"set the same bindPort in its initConfiguration and joinConfiguration", control, first, later)
+	}
+	// Other kinds may configure the port in a field that Fairlead does not know.
+	isKnown := control.Kind.Kind == "KubeadmControlPlane" || first != contract.DefaultAPIServerPort
+	forwards := func(p clusterv1.Port) bool { return cmp.Or(p.TargetPort, p.Port) == first }
+	if !isKnown || slices.ContainsFunc(translate.Ports(l), forwards) {
+		return ""
+	}
+	return fmt.Sprintf("the API servers of %s listen on port %d: set that as the targetPort in the spec.ports of LoadBalancer %s",
+		control, first, l.Name)
 }
 
 // blockedCause returns why a Cluster cannot get or use its LoadBalancer's endpoint, with the fix. It
@@ -43,6 +98,9 @@ func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *l
 		}
 		if cause := servingFailure(f.primary); cause != "" && !loadBalancerInput(f.primary).Programmed {
 			return fmt.Sprintf("LoadBalancer %s cannot serve the control plane: %s", f.primary.Name, cause)
+		}
+		if cause := translate.AddressFailure(f.primary); cause != "" && !contract.Endpoint(c).IsComplete() {
+			return fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", f.primary.Name, cause)
 		}
 		for _, problem := range plan.Problems {
 			if problem.Source != "" && !problem.Advisory || problem.Reason == rules.ReasonEndpointIncomplete {

@@ -23,6 +23,8 @@ import (
 const (
 	// EventCreated means that the LoadBalancer was created. No action is needed.
 	EventCreated = "LoadBalancerCreated"
+	// EventWaiting: the Cluster refers to an object that does not exist yet; create that object.
+	EventWaiting = "WaitingForReference"
 	// EventNotCreated: the LoadBalancer could not be created; the event message gives the cause.
 	EventNotCreated = "LoadBalancerNotCreated"
 	// EventClassMismatch: the existing LoadBalancer has a different class than the Cluster's
@@ -32,9 +34,9 @@ const (
 
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
 // never updates or deletes one, even if the annotation is removed, because only a user should
-// remove a control plane's address. requested is the endpoint to serve, or the zero value for any.
+// remove a control plane's address. So it waits for the objects that determine its address and ports.
 func (r *Reconciler) ensureLoadBalancer(
-	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, requested rules.HostPort,
+	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
 ) error {
 	class := targetstate.RequestedClass(c.GetAnnotations(), control.Annotations())
 	if class == "" {
@@ -58,6 +60,10 @@ func (r *Reconciler) ensureLoadBalancer(
 	if hasTopology(c) && control.Name == "" {
 		return nil // The ports depend on the control plane's kind, which Cluster API is about to set.
 	}
+	if facts.Missing != "" {
+		r.recordEvent(c, "Normal", EventWaiting, fmt.Sprintf("LoadBalancer %s will be created when %s exists.", named, facts.Missing))
+		return nil
+	}
 
 	ports, err := additionalPorts(c, control)
 	if err != nil {
@@ -65,7 +71,7 @@ func (r *Reconciler) ensureLoadBalancer(
 		return nil
 	}
 
-	l := desiredLoadBalancer(c, named, class, requested, ports)
+	l := desiredLoadBalancer(c, control, named, class, facts.Requested(), ports)
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
@@ -75,13 +81,18 @@ func (r *Reconciler) ensureLoadBalancer(
 	}
 
 	r.Logger.Info("created control plane LoadBalancer", "loadbalancer", l.Namespace+"/"+l.Name, "cluster", c.GetName(), "class", class)
-	message := fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class)
-	if rules.RejectsAnonymousRequests(control.Kind.Kind) {
-		message += fmt.Sprintf(" By default, the API servers of a %s reject anonymous requests, so health checks "+
-			"cannot tell whether they are ready: allow anonymous requests for /readyz.", control.Kind.Kind)
-	}
-	r.recordEvent(c, "Normal", EventCreated, message)
+	r.recordEvent(c, "Normal", EventCreated, fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class))
 	return nil
+}
+
+// firstMissing returns the kind and name of the first object that does not exist, or "".
+func firstMissing(references ...contract.Reference) string {
+	for _, reference := range references {
+		if reference.Missing {
+			return reference.String()
+		}
+	}
+	return ""
 }
 
 // hasTopology reports whether a Cluster is based on a ClusterClass.
@@ -110,8 +121,10 @@ func additionalPorts(c *unstructured.Unstructured, control contract.Reference) (
 
 // desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the requested
 // endpoint has an IP address, the LoadBalancer requests it, because clients use no other.
-func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, requested rules.HostPort, additional []int32) *clusterv1.LoadBalancer {
-	port := contract.APIServerPort(c)
+func desiredLoadBalancer(
+	c *unstructured.Unstructured, control contract.Reference, name, class string, requested rules.HostPort, additional []int32,
+) *clusterv1.LoadBalancer {
+	apiServer := clusterv1.Port{Protocol: clusterv1.ProtocolTCP, Port: contract.EndpointPort(c), TargetPort: contract.BindPort(control.Object)}
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.GetNamespace(), Name: name,
@@ -120,7 +133,7 @@ func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, reque
 		},
 		Spec: clusterv1.LoadBalancerSpec{
 			Role: clusterv1.RoleControlPlane, ClusterName: c.GetName(), ClassName: class,
-			Ports: []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: port, TargetPort: port}},
+			Ports: []clusterv1.Port{apiServer},
 		},
 	}
 

@@ -45,10 +45,17 @@ func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
 		want    string // Formatted as name, class, port→targetPort, endpoint and addresses.
 		events  string
 	}{
-		"default name":           {[]client.Object{clusterWith("", 0, withClass("edge"))}, "my-cluster-api edge 6443→6443 none []", EventCreated},
-		"custom name":            {[]client.Object{clusterWith("", 0, withClass("edge", targetstate.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
-		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, withClass("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventCreated},
-		"custom API server port": {[]client.Object{clusterWith("", 0, withClass("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventCreated},
+		"default name":         {[]client.Object{clusterWith("", 0, withClass("edge"))}, "my-cluster-api edge 6443→6443 none []", EventCreated},
+		"custom name":          {[]client.Object{clusterWith("", 0, withClass("edge", targetstate.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
+		"existing endpoint":    {[]client.Object{clusterWith("api.example.com", 443, withClass("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventCreated},
+		"custom endpoint port": {[]client.Object{clusterWith("", 0, withClass("edge"), listens)}, "my-cluster-api edge 8443→6443 none []", EventCreated},
+		"custom bind port": {
+			[]client.Object{clusterWith("", 0, withClass("edge"), refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")), kubeadmBinding(7443, 7443)},
+			"my-cluster-api edge 6443→7443 none []", EventCreated,
+		},
+		"the InfraCluster does not exist yet": {
+			[]client.Object{clusterWith("", 0, withClass("edge"), refersTo("infrastructureRef", infrastructure, "VSphereCluster"))}, "", EventWaiting,
+		},
 		"the Cluster's address is requested": {
 			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
 		},

@@ -8,6 +8,8 @@
 //   - the InfraCluster's endpoint, if its provider needs it
 //   - the conditions of the LoadBalancers and ClusterEndpoints
 //
+// While a Cluster is being deleted, it also deletes the provider load balancers that would block that.
+//
 // Only the metadata of Clusters is cached. Each reconcile reads its Cluster from the API server and
 // patches it with optimistic locking. Before replacing an endpoint, the controller checks whether a
 // kubeconfig or Machine uses that endpoint. If RBAC forbids reading the kubeconfig Secret, the

@@ -92,6 +92,7 @@ func (r *Reconciler) forgetCluster(cluster types.NamespacedName) {
 	defer r.mu.Unlock()
 	delete(r.lastEvent, cluster)
 	delete(r.lastResolved, cluster)
+	delete(r.announced, cluster)
 }
 
 // LoadBalancerChanged accepts updates that can affect the endpoint that a LoadBalancer publishes.
@@ -113,7 +114,7 @@ var LoadBalancerChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) 
 	}
 	for _, kind := range []string{
 		clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed,
-		clusterv1.ConditionEndpointPublished, clusterv1.ConditionMirrored, clusterv1.ConditionDNSResolvable,
+		clusterv1.ConditionEndpointPublished, clusterv1.ConditionMirrored, clusterv1.ConditionDNSResolvable, clusterv1.ConditionDegraded,
 	} {
 		if cond(before, kind) != cond(after, kind) {
 			return true

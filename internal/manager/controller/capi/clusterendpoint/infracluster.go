@@ -16,6 +16,10 @@ import (
 // InfraClusters, kubeconfig Secrets and Machines.
 const pollInterval = 15 * time.Second
 
+// referencePollInterval is the requeue delay while waiting for the creation or deletion of an
+// InfraCluster or control plane object.
+const referencePollInterval = 5 * time.Second
+
 // hubRetryInterval is how soon the agent retries after it failed to confirm a LoadBalancer's
 // address with the hub.
 const hubRetryInterval = 5 * time.Second

@@ -26,10 +26,13 @@ const (
 // providerKinds returns the InfraCluster and control plane kinds that the tests use.
 func providerKinds() []schema.GroupVersionKind {
 	var out []schema.GroupVersionKind
-	for _, kind := range []string{"Metal3Cluster", "AWSCluster", "DevCluster", "GCPCluster", "FooCluster"} {
+	for _, kind := range []string{"Metal3Cluster", "AWSCluster", "DevCluster", "GCPCluster", "VSphereCluster", "FooCluster"} {
 		out = append(out, schema.GroupVersionKind{Group: infrastructure, Version: "v1beta1", Kind: kind})
 	}
-	return append(out, schema.GroupVersionKind{Group: controlPlane, Version: "v1beta2", Kind: "KubeadmControlPlane"})
+	for _, kind := range []string{"KubeadmControlPlane", "RKE2ControlPlane", "K0sControlPlane"} {
+		out = append(out, schema.GroupVersionKind{Group: controlPlane, Version: "v1beta2", Kind: kind})
+	}
+	return out
 }
 
 // providerObject returns an InfraCluster or control plane object. It has no endpoint if host is

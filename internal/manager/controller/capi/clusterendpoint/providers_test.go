@@ -5,8 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -34,6 +38,23 @@ func withAnnotation(name, value string) func(*unstructured.Unstructured) {
 	}
 }
 
+func controlPlaneOf(kind string) *unstructured.Unstructured {
+	return providerObject(controlPlane, "v1beta2", kind, "")
+}
+
+// kubeadmBinding returns a KubeadmControlPlane whose first and later API servers listen on the given ports.
+func kubeadmBinding(first, later int64) *unstructured.Unstructured {
+	binding := func(port int64) map[string]any {
+		return map[string]any{"localAPIEndpoint": map[string]any{"bindPort": port}}
+	}
+	o := controlPlaneOf("KubeadmControlPlane")
+	o.Object["spec"] = map[string]any{"kubeadmConfigSpec": map[string]any{
+		"initConfiguration": binding(first),
+		"joinConfiguration": map[string]any{"controlPlane": binding(later)},
+	}}
+	return o
+}
+
 func TestCreatedLoadBalancerSuitsProviders(t *testing.T) {
 	class := withAnnotation(clusterv1.ClassAnnotation, "edge")
 	plane := func(kind string) func(*unstructured.Unstructured) {
@@ -53,10 +74,10 @@ func TestCreatedLoadBalancerSuitsProviders(t *testing.T) {
 		objects []client.Object
 		want    string // The ports and requested addresses, or "" if no LoadBalancer is created.
 	}{
-		"RKE2":          {[]client.Object{clusterWith("", 0, class, plane("RKE2ControlPlane"))}, "[6443 9345] []"},
-		"k0s":           {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane"))}, "[6443 8132 9443] []"},
-		"listed ports":  {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane"), ports("50001, 6443"))}, "[6443 50001] []"},
-		"no ports":      {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane"), ports(""))}, "[6443] []"},
+		"RKE2":          {[]client.Object{clusterWith("", 0, class, plane("RKE2ControlPlane")), controlPlaneOf("RKE2ControlPlane")}, "[6443 9345] []"},
+		"k0s":           {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane")), controlPlaneOf("K0sControlPlane")}, "[6443 8132 9443] []"},
+		"listed ports":  {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane"), ports("50001, 6443")), controlPlaneOf("K0sControlPlane")}, "[6443 50001] []"},
+		"no ports":      {[]client.Object{clusterWith("", 0, class, plane("K0sControlPlane"), ports("")), controlPlaneOf("K0sControlPlane")}, "[6443] []"},
 		"invalid ports": {[]client.Object{clusterWith("", 0, class, ports("70000"))}, ""},
 		"ClusterClass has not set the control plane yet": {[]client.Object{clusterWith("", 0, class, topology)}, ""},
 		"class on the control plane object": {
@@ -103,8 +124,8 @@ func TestCreatedLoadBalancerSuitsProviders(t *testing.T) {
 
 func TestClusterPollsForLateControlPlaneObject(t *testing.T) {
 	r, _ := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")))
-	if got := settle(t, r).RequeueAfter; got != pollInterval {
-		t.Errorf("RequeueAfter = %s, want %s", got, pollInterval)
+	if got := settle(t, r).RequeueAfter; got != referencePollInterval {
+		t.Errorf("RequeueAfter = %s, want %s", got, referencePollInterval)
 	}
 }
 
@@ -117,6 +138,15 @@ func TestBlockedClusterIsToldTheFix(t *testing.T) {
 			Status:  metav1.ConditionFalse,
 			Reason:  clusterv1.ReasonPoolExhausted,
 			Message: "Add a range to the pool.",
+		})
+	}
+	kubeadm := refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")
+	duplicate := func(l *clusterv1.LoadBalancer) {
+		meta.SetStatusCondition(&l.Status.Conditions, metav1.Condition{
+			Type:    clusterv1.ConditionDegraded,
+			Status:  metav1.ConditionTrue,
+			Reason:  clusterv1.ReasonDuplicateAddress,
+			Message: "Another host answers.",
 		})
 	}
 	requests := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.9"} }
@@ -147,9 +177,30 @@ func TestBlockedClusterIsToldTheFix(t *testing.T) {
 		"missing port": {
 			[]client.Object{
 				clusterWith("", 0, withLBName, refersTo("controlPlaneRef", controlPlane, "RKE2ControlPlane")),
+				controlPlaneOf("RKE2ControlPlane"),
 				newLoadBalancer(lbName, programmed),
 			},
 			"True/Published", "add 9345 to its spec.ports",
+		},
+		"duplicate address": {
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, duplicate)},
+			"False/Pending", "Another host answers",
+		},
+		"wrong target port": {
+			[]client.Object{clusterWith("", 0, withLBName, kubeadm), kubeadmBinding(7443, 7443), newLoadBalancer(lbName, programmed)},
+			"True/Published", "listen on port 7443",
+		},
+		"different bind ports": {
+			[]client.Object{clusterWith("", 0, withLBName, kubeadm), kubeadmBinding(6443, 7443), newLoadBalancer(lbName, programmed)},
+			"True/Published", "set the same bindPort",
+		},
+		"unused endpoint": {
+			[]client.Object{
+				clusterWith("192.0.2.7", 6443, withLBName, refersTo("infrastructureRef", infrastructure, "VSphereCluster")),
+				providerObject(infrastructure, "v1beta1", "VSphereCluster", "192.0.2.1"),
+				newLoadBalancer(lbName, programmed),
+			},
+			"True/Published", "192.0.2.1:6443 of VSphereCluster mine is not used",
 		},
 		"provider's endpoint": {
 			[]client.Object{clusterWith("elb.example.com", 6443, withLBName, onAWS), awsCluster.DeepCopy(), newLoadBalancer(lbName, programmed)},
@@ -194,6 +245,85 @@ func TestBlockedClusterIsToldTheFix(t *testing.T) {
 			lacksFix := func(warning string) bool { return !strings.Contains(warning, c.fix) }
 			if len(warnings) != want || slices.ContainsFunc(warnings, lacksFix) {
 				t.Errorf("got warnings %q, want %d with %q", warnings, want, c.fix)
+			}
+		})
+	}
+}
+
+func TestEndpointIsPublishedOnlyWhenItIsFinal(t *testing.T) {
+	onVSphere := refersTo("infrastructureRef", infrastructure, "VSphereCluster")
+	announced := func(l *clusterv1.LoadBalancer) { l.Status.AnnouncedBy = "edge-1" }
+	for name, c := range map[string]struct {
+		objects []client.Object
+		// later is the Cluster's endpoint after the detection of duplicates.
+		later string
+	}{
+		"missing InfraCluster": {objects: []client.Object{clusterWith("", 0, withLBName, onVSphere), newLoadBalancer(lbName, programmed)}},
+		"another address on the InfraCluster": {objects: []client.Object{
+			clusterWith("", 0, withLBName, onVSphere),
+			providerObject(infrastructure, "v1beta1", "VSphereCluster", "192.0.2.1"),
+			newLoadBalancer(lbName, programmed),
+		}},
+		"announced by ARP": {
+			objects: []client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, announced)},
+			later:   "192.0.2.7",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
+			synctest.Test(t, func(t *testing.T) {
+				for _, want := range []string{"", c.later} {
+					settle(t, r)
+					cluster := clusterWith("", 0)
+					if err := hub.Get(t.Context(), key, cluster); err != nil {
+						t.Fatal(err)
+					}
+					if got := contract.Endpoint(cluster).Host; got != want {
+						t.Errorf("the Cluster's endpoint is %q, want %q", got, want)
+					}
+					time.Sleep(duplicateDetectionTime)
+				}
+			})
+		})
+	}
+}
+
+func TestDeletedClusterReleasesItsNetwork(t *testing.T) {
+	deleted := func(o *unstructured.Unstructured) {
+		o.SetFinalizers([]string{"example.com/provider"})
+		o.SetDeletionTimestamp(new(metav1.Now()))
+	}
+	unchanged := func(*unstructured.Unstructured) {}
+	inAWS := func(l *clusterv1.LoadBalancer) {
+		l.Spec.ClassName = ""
+		l.Spec.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: infrastructure, Kind: "AWSNetworkLoadBalancer", Name: l.Name}
+	}
+	toTargetGroups := func(l *clusterv1.LoadBalancer) {
+		l.Spec.TargetKind = &clusterv1.KindReference{APIGroup: "fairlead.dev", Kind: "TargetGroup"}
+	}
+	ofOtherCluster := func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" }
+
+	for name, c := range map[string]struct {
+		cluster, infra func(*unstructured.Unstructured)
+		loadBalancer   *clusterv1.LoadBalancer
+		wantDeleted    bool
+	}{
+		"serves only the Cluster": {unchanged, deleted, newLoadBalancer(lbName, inAWS), true},
+		"Machines remain":         {unchanged, unchanged, newLoadBalancer(lbName, inAWS), false},
+		"clusterctl move":         {withAnnotation(clusterv1.MoveAnnotation, ""), deleted, newLoadBalancer(lbName, inAWS), false},
+		"served by proxies":       {unchanged, deleted, newLoadBalancer(lbName), false},
+		"has other targets":       {unchanged, deleted, newLoadBalancer(lbName, inAWS, toTargetGroups), false},
+		"serves another Cluster":  {unchanged, deleted, newLoadBalancer(lbName, inAWS, ofOtherCluster), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := clusterWith("api.example.com", 6443, withLBName, refersTo("infrastructureRef", infrastructure, "AWSCluster"), deleted, c.cluster)
+			awsCluster := providerObject(infrastructure, "v1beta1", "AWSCluster", "", c.infra)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, cluster, awsCluster, c.loadBalancer)
+			settle(t, r)
+
+			err := hub.Get(t.Context(), client.ObjectKeyFromObject(c.loadBalancer), &clusterv1.LoadBalancer{})
+			if gone := apierrors.IsNotFound(err); gone != c.wantDeleted {
+				t.Errorf("the LoadBalancer is deleted: %t, want %t", gone, c.wantDeleted)
 			}
 		})
 	}

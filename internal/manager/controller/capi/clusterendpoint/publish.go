@@ -132,6 +132,7 @@ func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 		out.Allocated = rules.HostPort{Host: l.Status.Addresses[0].Value, Port: translate.Ports(l)[tcp].Port}
 	}
 	out.Programmed = conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation) && !out.Allocated.IsEmpty()
+	out.UnusableReason = translate.AddressFailure(l)
 	if _, err := netip.ParseAddr(out.Spec.Host); l.Spec.WaitForDNS && out.Spec.Host != "" && err != nil {
 		out.WaitsForDNS = !conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionDNSResolvable, l.Generation)
 	}
@@ -161,7 +162,46 @@ func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) erro
 }
 
 func sameEndpointState(a, b rules.LoadBalancer) bool {
-	return a.Programmed == b.Programmed && a.WaitsForDNS == b.WaitsForDNS && a.Spec == b.Spec && a.Allocated == b.Allocated
+	return a.Programmed == b.Programmed && a.UnusableReason == b.UnusableReason && a.WaitsForDNS == b.WaitsForDNS &&
+		a.Spec == b.Spec && a.Allocated == b.Allocated
+}
+
+// duplicateDetectionTime is how long an address that is announced by ARP or NDP must be served before it
+// becomes an endpoint. A proxy reports the load balancer as programmed first, and then needs about 300 ms
+// to find another host with the address. The rest allows for its report to reach the status.
+const duplicateDetectionTime = 3 * time.Second
+
+// announcement records since when a LoadBalancer has been served on an address.
+type announcement struct {
+	address string
+	since   time.Time
+}
+
+// verifyAddress returns why the address of l must not become a Cluster's endpoint yet, and when to check
+// again. It returns "" and 0 if the address is final.
+func (r *Reconciler) verifyAddress(ctx context.Context, cluster types.NamespacedName, l *clusterv1.LoadBalancer) (string, time.Duration) {
+	if l.Status.AnnouncedBy != "" {
+		remaining := duplicateDetectionTime - r.announcedFor(cluster, loadBalancerInput(l).Allocated.Host)
+		if remaining > 0 {
+			return "the proxies are checking that no other host has its address", remaining
+		}
+	}
+	if r.RemoteHub != nil {
+		if reason := r.RemoteHub.VerifyStatus(ctx, l); reason != "" {
+			return reason, hubRetryInterval
+		}
+	}
+	return "", 0
+}
+
+// announcedFor returns the time since it was first called with this address for the Cluster.
+func (r *Reconciler) announcedFor(cluster types.NamespacedName, address string) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.announced[cluster].address != address {
+		r.announced[cluster] = announcement{address: address, since: time.Now()}
+	}
+	return time.Since(r.announced[cluster].since)
 }
 
 // updateLoadBalancers sets spec.role to ControlPlane on the Cluster's control plane LoadBalancers,

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/kube"
@@ -63,6 +64,8 @@ type Reconciler struct {
 	// lastResolved holds the latest result of looking up the Services that each Cluster's
 	// ClusterEndpoints refer to.
 	lastResolved map[types.NamespacedName]serviceEndpoints
+	// announced holds the address that each Cluster without an endpoint is about to get.
+	announced map[types.NamespacedName]announcement
 }
 
 // New returns a reconciler.
@@ -74,6 +77,7 @@ func New(o Options) *Reconciler {
 		clustersByLB: map[types.NamespacedName]map[string]bool{},
 		lastEvent:    map[types.NamespacedName]map[string]string{},
 		lastResolved: map[types.NamespacedName]serviceEndpoints{},
+		announced:    map[types.NamespacedName]announcement{},
 	}
 }
 
@@ -117,7 +121,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	facts := rules.Input{
-		PauseReason: endpointPauseReason(c), Cluster: contract.Endpoint(c), InUse: true,
+		PauseReason: endpointPauseReason(c), Missing: firstMissing(infra, control), Cluster: contract.Endpoint(c), InUse: true,
 		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: lbs.primaryInput(),
 	}
 	if facts.PauseReason == "" {
@@ -133,7 +137,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		facts.Endpoints = append(facts.Endpoints, resolved.endpointInput(&all[i]))
 	}
 	if facts.PauseReason == "" {
-		if err := r.ensureLoadBalancer(ctx, c, control, lbs, facts.Requested()); err != nil {
+		if err := r.ensureLoadBalancer(ctx, c, control, lbs, &facts); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
@@ -154,14 +158,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 		plan = rules.Decide(facts)
 	}
-	unverified := false
+	var unverifiedFor time.Duration
 	if plan.Cluster.IsComplete() && generatedFrom(plan) == rules.FromLoadBalancer && lbs.primary != nil {
 		if err := r.verifyPrimary(ctx, lbs); err != nil {
 			return reconcile.Result{}, err
 		}
-		if r.RemoteHub != nil && !plan.Restores {
-			facts.LoadBalancer.UnverifiedReason = r.RemoteHub.VerifyStatus(ctx, lbs.primary)
-			unverified = facts.LoadBalancer.UnverifiedReason != ""
+		if !plan.Restores {
+			facts.LoadBalancer.UnverifiedReason, unverifiedFor = r.verifyAddress(ctx, req.NamespacedName, lbs.primary)
 			plan = rules.Decide(facts)
 		}
 	}
@@ -190,21 +193,29 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	switch {
 	case hasConflict(plan):
 		requeue = pollInterval // The Cluster's endpoint cannot change while a kubeconfig Secret or Machine uses it, so check again later.
-	case unverified:
-		requeue = hubRetryInterval
+	case unverifiedFor > 0:
+		requeue = unverifiedFor
+	case facts.Missing != "" && facts.PauseReason == "" && (lbs.primary == nil || !contract.Endpoint(c).IsComplete()):
+		requeue = referencePollInterval
 	case lbs.primary == nil && control.Name != "" && !contract.Endpoint(c).IsComplete():
 		requeue = pollInterval // The control plane object is not watched, and its annotations may yet change.
 	case requeue == 0 && lbs.roleUnknown:
 		requeue = namePollInterval
 	}
 	if facts.PauseReason == "" {
-		r.reportBlocked(c, control, lbs, plan)
+		r.reportBlocked(c, infra, control, lbs, plan)
 	}
 	current := contract.Endpoint(c)
 	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition {
 		return lbs.publishedCondition(l, current, plan)
 	}); err != nil {
 		return reconcile.Result{}, err
+	}
+	if isBeingDeleted(c) && rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind).OwnsNetwork {
+		requeue = referencePollInterval
+		if err := r.releaseNetwork(ctx, c, infra, named); err != nil {
+			return reconcile.Result{}, err
+		}
 	}
 	return reconcile.Result{RequeueAfter: resolved.requeueAfter(requeue)},
 		r.updateEndpointStatus(ctx, all, resolved, func(e *clusterv1.ClusterEndpoint) []metav1.Condition {
