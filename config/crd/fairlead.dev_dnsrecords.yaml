@@ -123,6 +123,32 @@ spec:
               observedGeneration: -1
             description: DNSRecordStatus is the observed state of a DNSRecord.
             properties:
+              certificate:
+                description: certificate identifies the current certificate, if the
+                  name has one.
+                properties:
+                  issueTime:
+                    description: |-
+                      issueTime is when Fairlead noticed the renewal, or the start of the first certificate's validity.
+                      Machines that were bootstrapped before this time have an earlier certificate.
+                    maxLength: 35
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a time, such as 2026-01-02T03:04:05Z
+                      rule: timestamp(self).getFullYear() >= 0
+                  notAfter:
+                    description: notAfter is when the certificate expires.
+                    maxLength: 35
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a time, such as 2026-01-02T03:04:05Z
+                      rule: timestamp(self).getFullYear() >= 0
+                required:
+                - issueTime
+                - notAfter
+                type: object
               conditions:
                 description: conditions are Published, and CertificateReady if the
                   name has a Certificate.

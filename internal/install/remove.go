@@ -89,7 +89,8 @@ func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.S
 				case tenancy.IsTunnelEntry(o):
 					// The manager deletes it after the last Tenant with a tunnel.
 				case o.GetDeletionTimestamp() != nil:
-					deleting = append(deleting, name)
+					deleting = append(deleting, fmt.Sprintf("%s (%s %s in the hub, with the finalizers %s)",
+						name, kind, client.ObjectKeyFromObject(o), listNames(o.GetFinalizers())))
 				case isChartLoadBalancer(o):
 					// Only its Routes count.
 				case origin.Kind == v1alpha1.OriginIngresses:
@@ -593,12 +594,18 @@ func (h *Hub) waitForDNSRecords(ctx context.Context) error {
 		if err := h.List(ctx, records); err != nil {
 			return err
 		}
-		if len(records.Items) == 0 {
-			return nil
+		if len(records.Items) > 0 {
+			first := &records.Items[0]
+			return fmt.Errorf("DNSRecord %s still exists; check its status, or delete DNSZone %s and remove its finalizer "+
+				"to leave its records on the DNS server", first.Name, first.Spec.ZoneName)
 		}
-		first := &records.Items[0]
-		return fmt.Errorf("DNSRecord %s still exists; check its status, or delete DNSZone %s to leave its records on the DNS server",
-			first.Name, first.Spec.ZoneName)
+
+		return h.each(ctx, &v1alpha1.DNSZoneList{}, "", func(zone client.Object) error {
+			if slices.Contains(zone.GetFinalizers(), v1alpha1.FinalizerInUse) {
+				return fmt.Errorf("the manager has not removed the finalizer of DNSZone %s yet", zone.GetName())
+			}
+			return nil
+		})
 	})
 }
 

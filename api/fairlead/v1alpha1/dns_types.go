@@ -48,6 +48,9 @@ const (
 	// ReasonDNSZoneUnavailable: the DNSZone's credentials are missing or refused, or its DNS server is
 	// unreachable or lacks the zone; see the message for the fix.
 	ReasonDNSZoneUnavailable = "DNSZoneUnavailable"
+	// ReasonMachinesOutdated: the name's certificate was renewed, but control plane Machines still serve
+	// the previous one; replace them with the command in the message.
+	ReasonMachinesOutdated = "MachinesOutdated"
 	// ReasonDuplicateDNSZone: the DNSZone is not used because an older one has the same spec.zone; merge
 	// the two.
 	ReasonDuplicateDNSZone = "DuplicateDNSZone"
@@ -303,12 +306,26 @@ type DNSRecordSpec struct {
 	Alternate bool `json:"alternate,omitempty"`
 }
 
+// IssuedCertificate describes a certificate from cert-manager.
+type IssuedCertificate struct {
+	// issueTime is when Fairlead noticed the renewal, or the start of the first certificate's validity.
+	// Machines that were bootstrapped before this time have an earlier certificate.
+	// +required
+	IssueTime metav1.Time `json:"issueTime"`
+	// notAfter is when the certificate expires.
+	// +required
+	NotAfter metav1.Time `json:"notAfter"`
+}
+
 // DNSRecordStatus is the observed state of a DNSRecord.
 type DNSRecordStatus struct {
 	// observedGeneration is the metadata.generation that the status describes, or -1 for a new object.
 	// +optional
 	// +kubebuilder:validation:Minimum=-1
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// certificate identifies the current certificate, if the name has one.
+	// +optional
+	Certificate *IssuedCertificate `json:"certificate,omitempty"`
 	// conditions are Published, and CertificateReady if the name has a Certificate.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

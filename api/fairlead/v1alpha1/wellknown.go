@@ -191,7 +191,7 @@ const (
 	AnnotationRetainUntil = "fairlead.dev/retain-until"
 )
 
-// FinalizerInUse blocks the deletion of a LoadBalancerClass or AddressPool that is in use.
+// FinalizerInUse blocks the deletion of a LoadBalancerClass, AddressPool or DNSZone that is in use.
 const FinalizerInUse = "fairlead.dev/in-use"
 
 // AgentLease is the name of an agent's Lease in its Tenant's namespace.

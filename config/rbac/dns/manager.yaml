@@ -10,6 +10,10 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [dnsrecords/status]
   verbs: [patch]
+# Set the finalizer that blocks deletion while the zone has records.
+- apiGroups: [fairlead.dev]
+  resources: [dnszones]
+  verbs: [patch]
 # Request certificates for alternate endpoints.
 - apiGroups: [cert-manager.io]
   resources: [certificates]

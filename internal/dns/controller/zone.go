@@ -31,7 +31,7 @@ const (
 )
 
 // ZoneOf returns the most specific zone that contains host, or nil. Of DNSZones for the same zone
-// it returns the oldest, so that creating another does not remove published records.
+// it returns the oldest that is not being deleted, so that creating another does not remove published records.
 func ZoneOf(zones []v1alpha1.DNSZone, host string) (best *v1alpha1.DNSZone) {
 	for i := range zones {
 		zone := &zones[i]
@@ -45,9 +45,17 @@ func ZoneOf(zones []v1alpha1.DNSZone, host string) (best *v1alpha1.DNSZone) {
 func precedes(a, b *v1alpha1.DNSZone) bool {
 	return cmp.Or(
 		cmp.Compare(len(b.Spec.Zone), len(a.Spec.Zone)),
+		cmp.Compare(deletionRank(a), deletionRank(b)),
 		a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
 		cmp.Compare(a.Name, b.Name),
 	) < 0
+}
+
+func deletionRank(zone *v1alpha1.DNSZone) int {
+	if zone.DeletionTimestamp != nil {
+		return 1
+	}
+	return 0
 }
 
 // zoneReconciler maintains the Ready condition of DNSZones.

@@ -122,6 +122,7 @@ func (c Controllers) SetupWithManager(m *setup.Manager) error {
 				return named(ctx, client.MatchingFields{byRecord: o.GetName()})
 			})),
 		setupRouteReporter(m),
+		setupZoneProtector(m),
 		controller.Setup(m, controller.Options{
 			Handles: func(z *v1alpha1.DNSZone) bool { return z.Spec.Route53 == nil },
 			Publisher: func(ctx context.Context, z *v1alpha1.DNSZone) (dns.Publisher, error) {
