@@ -40,7 +40,7 @@
 - {apiGroups: [fairlead.dev], resources: [addresspools, loadbalancerclasses, proxies, tenants], verbs: [get, list, delete]}
 - {apiGroups: [fairlead.dev], resources: [routecertificates, routes, targetgroups], verbs: [list, delete]}
 - {apiGroups: [fairlead.dev], resources: [tenants], verbs: [patch]}
-- {apiGroups: [fairlead.dev], resources: [dnsrecords], verbs: [list]}
+- {apiGroups: [fairlead.dev], resources: [dnsrecords, dnszones], verbs: [list]}
 - {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], verbs: [list]}
 - {apiGroups: [cluster.x-k8s.io], resources: [loadbalancers], resourceNames: [ingress], verbs: [get, delete]}
 - apiGroups: [admissionregistration.k8s.io]
