@@ -5,7 +5,7 @@ set -euo pipefail
 declare -A package=(
   [nft]=nftables [conntrack]=conntrack [haproxy]=haproxy [nginx]=nginx-light [wrk]=wrk [ip]=iproute2 [gcc]='gcc libc6-dev'
   [bird]=bird2 [keepalived]=keepalived [ethtool]=ethtool [iptables]=iptables [containerd]=containerd [runc]=runc [/usr/lib/cni/bridge]=containernetworking-plugins
-  [pdns_server]='pdns-server pdns-backend-sqlite3' [sqlite3]=sqlite3 [named]=bind9 [kadmin.local]='krb5-kdc krb5-admin-server' [dnsmasq]=dnsmasq-base [lego]=lego [openssl]=openssl
+  [pdns_server]='pdns-server pdns-backend-sqlite3' [sqlite3]=sqlite3 [named]=bind9 [kadmin.local]='krb5-kdc krb5-admin-server' [dnsmasq]=dnsmasq-base [openssl]=openssl
   [pebble]=pebble [dehydrated]=dehydrated [chromium]=chromium [vtysh]=frr [clang-19]=clang-19
   [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod [ipset]=ipset [pgrep]=procps
   [prometheus]=prometheus [curl]=curl [jq]=jq [wget]=wget [nc.openbsd]=netcat-openbsd [ssh]=openssh-client

@@ -104,7 +104,8 @@ func plan(s planInput) targetPlan {
 				left := p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateRemoving, contract.StateRemoved)
 				status.State = left.State
 			}
-		case t.notReady && !t.Draining && hasReadyTarget:
+		case t.notReady && !t.Draining && hasReadyTarget && registered[t.Address].Health != TargetActive:
+			// An active target stays, because it may only look unready from the management cluster.
 			known[t.Address] = true
 			if m, present := registered[t.Address]; present {
 				p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateUnhealthy, contract.StateUnhealthy)

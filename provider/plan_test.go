@@ -233,7 +233,8 @@ func TestMachineThatIsNotReadyServesOnlyWithoutAlternative(t *testing.T) {
 		want          string
 	}{
 		"joins":                 {first: TargetActive, want: "absent"},
-		"stops being ready":     {first: TargetActive, second: TargetActive, want: "draining"},
+		"still works":           {first: TargetActive, second: TargetActive, want: "serving"},
+		"restarts":              {first: TargetActive, second: TargetUnhealthy, want: "draining"},
 		"the other one failed":  {first: TargetUnhealthy, want: "serving"},
 		"is the first to start": {want: "serving"},
 	} {

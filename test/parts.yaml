@@ -112,7 +112,7 @@ long:
   packages: [test/limits]
   covers: [api, config/rbac, internal/manager, internal/kube, internal/model/tenancy, internal/proxy/checkpoint]
 - name: schema
-  about: Every bound of the CRDs, decoding of accepted values, and the Cluster API recipes
+  about: Every bound of the CRDs, decoding of accepted values, and the syntax of the Cluster API recipes
   needs: [kube, kubectl]
   packages: [test/schema]
   covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
@@ -149,7 +149,7 @@ long:
   covers: [internal/manager/backend/contour, internal/manager/backend/service, hack/thirdparty/kube, docs/guides/migrate.md]
 - name: dns
   about: Real DNS and DHCP servers
-  needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq, pebble, lego, openssl]
+  needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq]
   packages: [test/dns]
   covers: [internal/dns, internal/manager/controller/dns, internal/proxy/announce/dhcp]
 
@@ -286,6 +286,19 @@ long:
   covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
     internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
+- name: vsphere
+  about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
+  needs: [cluster-images, kube, capi, capv, capa, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
+  packages: [test/capi]
+  tests: ClusterOnVSphere
+  covers: [internal/model/capi, internal/kube/capi, internal/manager/controller/capi, internal/manager/controller/dns,
+    examples/cluster-api/recipes, hack/thirdparty/capv]
+- name: capa
+  about: Clusters from Cluster API Provider AWS, with an AWS emulator
+  needs: [cluster-images, kube, capi, capa, moto, conntrack]
+  packages: [test/capi]
+  tests: ClusterOnAWS
+  covers: [internal/manager/controller/capi, provider, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]
 - name: providers
   about: The provider SDK, also over its webhook, and the example providers
   needs: [build, kube]

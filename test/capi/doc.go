@@ -18,6 +18,9 @@
 // TestKubeadmClusterFromClusterAPI simulates no Machines. Its infrastructure provider runs the real
 // bootstrap data on the hosts of package cluster, so it also needs make cluster-images and HAProxy.
 //
+// TestClusterOnVSphere and TestClusterOnAWS run the same hosts as the virtual machines of the real
+// providers, which talk to vcsim and moto. They follow docs/guides/cluster-api-recipes.md.
+//
 // Cluster API listens on all interfaces, on ports that are not all configurable, so the test binary
 // re-executes itself in an isolated network namespace. The tests require root, bin/kube, bin/capi
 // and bin/clusterctl. Run them with make test-long PART=capi.

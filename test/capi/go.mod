@@ -10,6 +10,7 @@ replace github.com/go-logr/logr => github.com/go-logr/logr v1.4.3
 require (
 	fairlead.dev/fairlead v0.0.0
 	github.com/go-logr/logr v1.4.4
+	github.com/miekg/dns v1.1.73
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2

@@ -35,7 +35,7 @@ const (
 	minRolloutRequests = 5000
 )
 
-// These LoadBalancers all lead to the control plane. See testdata/kubeadm/loadbalancers.yaml.
+// These LoadBalancers all lead to the control plane. See testdata/kubeadm.
 const (
 	viaProxies = "my-cluster-api"
 	viaHAProxy = "haproxy"
@@ -47,7 +47,11 @@ const (
 func TestKubeadmClusterFromClusterAPI(t *testing.T) {
 	t.Setenv("GOGC", "400") // Trade memory for CPU time in the management cluster.
 	l := startLab(t)
+	l.startClusterAPI()
+	l.startMachineProvider()
 	l.installFairlead()
+	l.startProxies()
+	l.startHAProxy()
 	l.dumpOnFailure()
 
 	l.createCluster()
@@ -56,6 +60,7 @@ func TestKubeadmClusterFromClusterAPI(t *testing.T) {
 	l.deleteCluster()
 }
 
+// installFairlead installs the hub's chart and starts the manager.
 func (l *lab) installFairlead() {
 	l.sh(`helm install fairlead charts/fairlead -n fairlead --create-namespace --set image=fairlead:latest --set "addresses={` + serviceRange + `}" \
 		--set proxy.enabled=false --set agent.enabled=false`)
@@ -64,8 +69,6 @@ func (l *lab) installFairlead() {
 	l.sh(enableJoins)
 
 	l.startManager()
-	l.startProxies()
-	l.startHAProxy()
 	l.logf("Fairlead is installed")
 }
 
@@ -90,8 +93,12 @@ func (l *lab) createCluster() {
 	// The label comes before the first Node, as it does if it is part of the manifest.
 	_, label := l.joinCommands()
 	l.sh(label)
-	l.waitForControlPlane()
+	l.waitForControlPlane(3)
+	l.saveKubeconfig()
+}
 
+// saveKubeconfig adds the context my-cluster.
+func (l *lab) saveKubeconfig() {
 	l.sh(`kubectl get secret my-cluster-kubeconfig -o jsonpath='{.data.value}' | base64 -d |
 		sed 's/my-cluster-admin@//' >"$HOME/my-cluster.kubeconfig"`)
 }
@@ -111,19 +118,24 @@ func (l *lab) controlPlaneMachines(ctx context.Context) ([]capiv1.Machine, error
 	return list.Items, err
 }
 
-// waitForControlPlane waits until the control plane has three current, available Machines and no others.
-func (l *lab) waitForControlPlane() {
+// waitForControlPlane waits until the control plane has the given number of current, available Machines
+// and no others.
+func (l *lab) waitForControlPlane(replicas int32) {
 	l.t.Helper()
-	l.await(controlPlaneTimeout, "three current control plane Machines", func(ctx context.Context) error {
-		p := &kcpv1.KubeadmControlPlane{ObjectMeta: inDefault("my-cluster-control-plane")}
+	l.await(controlPlaneTimeout, fmt.Sprint(replicas, " current control plane Machines"), func(ctx context.Context) error {
+		planes := &kcpv1.KubeadmControlPlaneList{}
 		machines, err := l.controlPlaneMachines(ctx)
-		if err := errors.Join(err, l.API.Get(ctx, client.ObjectKeyFromObject(p), p)); err != nil {
+		if err := errors.Join(err, l.API.List(ctx, planes)); err != nil {
 			return err
 		}
+		if len(planes.Items) != 1 {
+			return fmt.Errorf("got %d KubeadmControlPlanes", len(planes.Items))
+		}
 
+		p := &planes.Items[0]
 		s := p.Status
-		current := s.ObservedGeneration == p.Generation && ptr.Deref(s.UpToDateReplicas, 0) == 3
-		if !current || ptr.Deref(s.AvailableReplicas, 0) != 3 || len(machines) != 3 {
+		current := s.ObservedGeneration == p.Generation && ptr.Deref(s.UpToDateReplicas, 0) == replicas
+		if !current || ptr.Deref(s.AvailableReplicas, 0) != replicas || len(machines) != int(replicas) {
 			return fmt.Errorf("got %d Machines: %v", len(machines), conditionMessages(s.Conditions))
 		}
 		for _, m := range machines {
@@ -161,7 +173,7 @@ func (l *lab) waitForService() {
 
 // measureRollout replaces all control plane Machines while clients send requests through each load balancer.
 func (l *lab) measureRollout() {
-	l.sh("kubectl apply -f test/capi/testdata/kubeadm/loadbalancers.yaml")
+	l.sh("kubectl apply -f test/capi/testdata/kubeadm/haproxy.yaml -f test/capi/testdata/kubeadm/control.yaml")
 	stopControl := kubetest.Run(l.t, "updating the control's targets", l.updateControlTargets)
 	defer stopControl()
 
@@ -191,7 +203,7 @@ func (l *lab) measureRollout() {
 			l.logf("so far, %s: %s", name, clients[name])
 		}
 	}
-	l.waitForControlPlane()
+	l.waitForControlPlane(3)
 	l.waitForThreeTargets(viaProxies)
 	l.waitForThreeTargets(viaHAProxy)
 
@@ -240,14 +252,24 @@ func (l *lab) waitForThreeTargets(loadBalancer string) {
 	})
 }
 
-// startClient sends requests through a LoadBalancer, each on a new connection. Every other one needs etcd.
-// The rates are low, because real API servers share the cores with everything else.
+// startClient is like startClientAt for the address of a LoadBalancer.
 func (l *lab) startClient(loadBalancer string) *trafficClient {
+	l.t.Helper()
+	if loadBalancer == viaProxies {
+		return l.startClientAt(loadBalancer, "")
+	}
+	return l.startClientAt(loadBalancer, l.addressOf(loadBalancer).String())
+}
+
+// startClientAt sends requests through a load balancer, each on a new connection. Every other one needs etcd.
+// The rates are low, because real API servers share the cores with everything else. address is a host and a
+// port, or "" for the Cluster's endpoint.
+func (l *lab) startClientAt(loadBalancer, address string) *trafficClient {
 	l.t.Helper()
 	config, err := workloadConfig(l.t.Context(), l.API, metav1.NamespaceDefault, "my-cluster")
 	kubetest.Must(l.t, err)
-	if loadBalancer != viaProxies {
-		config.Host = "https://" + l.addressOf(loadBalancer).String()
+	if address != "" {
+		config.Host = "https://" + address
 		config.ServerName = "kubernetes" // The certificates have only the address of the Cluster's endpoint.
 	}
 
@@ -301,7 +323,7 @@ func (l *lab) writeControlTargets(ctx context.Context) error {
 
 	before := group.DeepCopy()
 	group.Spec.Targets = nil
-	hosts := l.provider.running()
+	hosts := l.running()
 	for _, m := range machines {
 		host := hosts[m.Spec.InfrastructureRef.Name]
 		if host != nil && m.Status.NodeRef.IsDefined() {
@@ -318,7 +340,7 @@ func (l *lab) writeControlTargets(ctx context.Context) error {
 // deleteCluster deletes the Cluster while it has a Service, and checks that nothing remains of it.
 func (l *lab) deleteCluster() {
 	l.sh(`kubectl delete cluster my-cluster
-		kubectl delete --ignore-not-found -f test/capi/testdata/kubeadm/loadbalancers.yaml`)
+		kubectl delete --ignore-not-found -f test/capi/testdata/kubeadm/haproxy.yaml -f test/capi/testdata/kubeadm/control.yaml`)
 	l.logf("the Cluster is deleted")
 
 	l.await(machineTimeout, "all objects to be deleted", func(context.Context) error {
@@ -332,7 +354,7 @@ func (l *lab) deleteCluster() {
 		return err
 	})
 
-	if hosts := l.provider.running(); len(hosts) > 0 {
+	if hosts := l.running(); len(hosts) > 0 {
 		l.t.Errorf("%d hosts are still running", len(hosts))
 	}
 	if files, _ := filepath.Glob(filepath.Join(l.dir, "fairlead.d", "*.cfg")); len(files) > 0 {

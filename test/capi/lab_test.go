@@ -48,8 +48,9 @@ const labPollInterval = 2 * time.Second
 //	.11-.17   hosts for Machines
 type lab struct {
 	*hub
-	network  *testcluster.Namespaces
-	provider *machineProvider
+	network *testcluster.Namespaces
+	// running returns the hosts that are in use, by the name of their InfraMachine.
+	running func() map[string]*instance
 	// failed is canceled, with the cause, when a Machine cannot boot.
 	failed context.Context
 	began  time.Time
@@ -61,7 +62,7 @@ type lab struct {
 	placeholders *strings.Replacer
 }
 
-// startLab starts Cluster API and the infrastructure provider. It does not install Fairlead.
+// startLab starts the network and an empty cluster.
 func startLab(t *testing.T) *lab {
 	t.Helper()
 	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
@@ -92,20 +93,29 @@ func startLab(t *testing.T) *lab {
 		"haproxy.example.com", "10.77.0.6",
 		"helm upgrade", "helm upgrade --no-hooks", // The management cluster has no nodes to run Jobs.
 	)
-
-	l.installCRDs(filepath.Join(root(t), "bin", "capi", "crd"))
-	l.installCRDs(filepath.Join("testdata", "kubeadm", "crd"))
-	l.startSelectedProviders(providers[:3])
-	l.startMachineProvider()
 	return l
 }
 
-// startMachineProvider boots the hosts, writes my-cluster.yaml for them and runs the provider.
-func (l *lab) startMachineProvider() {
+// forTest returns a copy of l that reports failures to t.
+func (l *lab) forTest(t *testing.T) *lab {
+	same := *l
+	same.hub = l.hub.forTest(t)
+	return &same
+}
+
+// startClusterAPI starts Cluster API without an infrastructure provider.
+func (l *lab) startClusterAPI() {
 	l.t.Helper()
-	hosts, kubeadm, err := l.network.Boot(l.t.Context(), "host", labHosts, labHosts)
+	l.installCRDs(filepath.Join(root(l.t), "bin", "capi", "crd"))
+	l.startSelectedProviders(providers[:3])
+}
+
+// bootHosts starts hosts that can run control plane Machines.
+func (l *lab) bootHosts(name string, count int) *testcluster.Cluster {
+	l.t.Helper()
+	hosts, kubeadm, err := l.network.Boot(l.t.Context(), name, count, count)
 	kubetest.Must(l.t, err)
-	l.logf("%d hosts are running", labHosts)
+	l.logf("%d hosts are running", count)
 
 	// Cluster API has no fields for the kubelet and kube-proxy settings that these hosts need.
 	components := kubeadm[strings.Index(kubeadm, "---\napiVersion: kubelet"):]
@@ -113,13 +123,21 @@ func (l *lab) startMachineProvider() {
 		_, err := testcluster.Run(l.t.Context(), host, components, "tee", "/etc/kubernetes/components.yaml")
 		kubetest.Must(l.t, err)
 	}
+	return hosts
+}
+
+// startMachineProvider boots the hosts, writes my-cluster.yaml for them and runs the provider.
+func (l *lab) startMachineProvider() {
+	l.t.Helper()
+	l.installCRDs(filepath.Join("testdata", "kubeadm", "crd"))
+	hosts := l.bootHosts("host", labHosts)
 
 	variables := strings.NewReplacer("$VERSION", l.read("bin/cluster/version"), "$POD_CIDR", hosts.PodCIDR.String())
 	l.write("my-cluster.yaml", variables.Replace(l.read("test/capi/testdata/kubeadm/my-cluster.yaml")))
 
 	failed, fail := context.WithCancelCause(context.Background())
 	l.failed = failed
-	l.provider = &machineProvider{
+	provider := &machineProvider{
 		api:       l.API,
 		network:   l.network,
 		logf:      l.logf,
@@ -127,7 +145,8 @@ func (l *lab) startMachineProvider() {
 		free:      hosts.Nodes,
 		instances: map[string]*instance{},
 	}
-	kubetest.Run(l.t, "the infrastructure provider", l.provider.run)
+	l.running = provider.running
+	kubetest.Run(l.t, "the infrastructure provider", provider.run)
 }
 
 // startManager runs the manager as a local process, with the arguments of its Deployment.
@@ -151,7 +170,7 @@ func (l *lab) startProxies() {
 
 		kubeconfig := filepath.Join(l.dir, name+".kubeconfig")
 		kubetest.Must(l.t, l.relay.Kubeconfig(l.ProxyKubeconfig(l.t, name), kubeconfig))
-		l.startOn(host, name, l.program, "proxy", "--name="+name, "--pool=edge", "--dataplane=nftables",
+		l.startOn(host, name, l.program, "proxy", "--name="+name, "--pool=edge", "--dataplane=nftables", "--wireguard=userspace",
 			"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(l.state, name))
 	}
 }
@@ -279,13 +298,13 @@ func (l *lab) dumpOnFailure() {
 
 		out, _ := l.try(`set +e
 			kubectl get clusters,kubeadmcontrolplanes,machines,tenants,proxies -A -o wide
-			kubectl get lb -A -o yaml
+			kubectl get lb,clusters,machines,dnsrecords -A -o yaml
 			kubectl events --types=Warning
 			kubectl --context my-cluster --request-timeout=10s get nodes,pods -A -o wide`)
 		l.t.Log(out)
 
 		const logs = `cd /var/log; tail -n 15 cloud-init-output.log kubelet.log pods/*{etcd,apiserver,fairlead}*/*/*.log | cut -c-300`
-		for _, host := range l.provider.running() {
+		for _, host := range l.running() {
 			out, _ := testcluster.Run(context.Background(), host, "", "bash", "-c", logs)
 			l.t.Logf("logs of %s:\n%s", host.Name(), out)
 		}

@@ -62,9 +62,24 @@ type instance struct {
 	// bootstrapped is closed when the bootstrap data has run successfully.
 	bootstrapped chan struct{}
 	cancel       context.CancelFunc
+	providerID   string
 }
 
-func (i *instance) providerID() string { return "namespace://" + i.Name() }
+// bootstrap runs a Machine's bootstrap data on a host, in the background. It calls fail if that fails before
+// ctx ends.
+func bootstrap(ctx context.Context, jobs *sync.WaitGroup, host testcluster.Host, providerID, data string, fail func(error)) *instance {
+	ctx, cancel := context.WithCancel(ctx)
+	i := &instance{Host: host, bootstrapped: make(chan struct{}), cancel: cancel, providerID: providerID}
+	jobs.Go(func() {
+		err := i.runCloudConfig(ctx, data)
+		if err == nil {
+			close(i.bootstrapped)
+		} else if ctx.Err() == nil {
+			fail(fmt.Errorf("bootstrapping %s: %w", host.Name(), err))
+		}
+	})
+	return i
+}
 
 // run reconciles all objects periodically until ctx ends.
 func (p *machineProvider) run(ctx context.Context) error {
@@ -158,7 +173,7 @@ func (p *machineProvider) reconcileMachine(ctx context.Context, o *unstructured.
 		}
 	}
 
-	if err := p.api.Patch(ctx, o, mergePatch(`{"spec":{"providerID":%q}}`, host.providerID())); err != nil {
+	if err := p.api.Patch(ctx, o, mergePatch(`{"spec":{"providerID":%q}}`, host.providerID)); err != nil {
 		return err
 	}
 	return p.setProvisioned(ctx, o)
@@ -201,20 +216,10 @@ func (p *machineProvider) createMachine(ctx context.Context, o *unstructured.Uns
 		p.fail(fmt.Errorf("no host is free for Machine %s", machine.Name))
 		return nil
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	host := &instance{Host: p.free[0], bootstrapped: make(chan struct{}), cancel: cancel}
+	host := p.free[0]
 	p.free = p.free[1:]
-	p.instances[o.GetName()] = host
-
+	p.instances[o.GetName()] = bootstrap(ctx, &p.bootstraps, host, "namespace://"+host.Name(), string(data), p.fail)
 	p.logf("Machine %s runs on %s", machine.Name, host.Name())
-	p.bootstraps.Go(func() {
-		err := host.runCloudConfig(ctx, string(data))
-		if err == nil {
-			close(host.bootstrapped)
-		} else if ctx.Err() == nil {
-			p.fail(fmt.Errorf("bootstrapping Machine %s: %w", machine.Name, err))
-		}
-	})
 	return nil
 }
 
@@ -273,7 +278,11 @@ func (i *instance) runCloudConfig(ctx context.Context, data string) error {
 		Files    []struct{ Path, Permissions, Content string } `json:"write_files"`
 		Commands []string                                      `json:"runcmd"`
 	}
-	data = strings.ReplaceAll(data, "{{ ds.meta_data.provider_id }}", i.providerID())
+	data = strings.NewReplacer(
+		"{{ ds.meta_data.provider_id }}", i.providerID,
+		"{{ ds.meta_data.local_hostname }}", i.Name(),
+		"{{ local_hostname }}", i.Name(),
+	).Replace(data)
 	if err := yaml.Unmarshal([]byte(data), &config); err != nil {
 		return err
 	}

@@ -38,8 +38,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runInside re-executes the test binary in an isolated network namespace. The child is killed if
-// this process exits.
+// runInside re-executes the test binary in an isolated network namespace, and with its own mounts so
+// that it can replace /etc/resolv.conf. The child is killed if this process exits.
 func runInside() error {
 	network := netns.New()
 	defer network.Close()
@@ -60,6 +60,6 @@ func runInside() error {
 	cmd := exec.Command(self, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Unshareflags: syscall.CLONE_NEWNS}
 	return inside.Do(cmd.Run) // Pdeathsig is tied to the parent thread, which Do keeps locked.
 }

@@ -4,14 +4,9 @@ package dns_test
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"os"
-	"strings"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -19,14 +14,13 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	capi "fairlead.dev/fairlead/internal/manager/controller/capi"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestPowerDNS covers story 3a of the load balancer provider proposal.
+// TestPowerDNS publishes names in a real server. TestClusterOnVSphere in test/capi adds cert-manager.
 func TestPowerDNS(t *testing.T) {
 	t.Parallel()
 	const host = "my-cluster.default.example.com"
@@ -72,15 +66,7 @@ func TestPowerDNS(t *testing.T) {
 		installCRD(t, h, "github.com/cert-manager/cert-manager@v1.20.0", "deploy/crds/cert-manager.io_certificates.yaml")
 		certificate := kubetest.Parse(t, `{apiVersion: cert-manager.io/v1, kind: Certificate, metadata: {namespace: default, name: `+host+`-tls}}`)
 		kubetest.Wait(t, h.API, certificate, "to exist", func(*unstructured.Unstructured) error { return nil })
-		names, _, _ := unstructured.NestedStringSlice(certificate.Object, "spec", "dnsNames")
-		roots := issue(t, dir, server, url, strings.Join(names, ","))
 		kubetest.Must(t, h.API.Status().Patch(t.Context(), certificate, client.RawPatch("application/merge-patch+json", []byte(`{"status":{"conditions":[{"type":"Ready","status":"True"}]}}`))))
-
-		files := dir + "/.lego/certificates/" + host
-		workload := kubetest.Start(t, testkit.Options{Name: "my-cluster", APIServerFlags: []string{"--tls-sni-cert-key=" + files + ".crt," + files + ".key"}})
-		conn, err := tls.Dial("tcp", workload.APIServerAddress().String(), &tls.Config{ServerName: host, RootCAs: roots})
-		kubetest.Must(t, err)
-		conn.Close()
 		retryNow(t, host)
 		waitFor(t, h.API, record(host), "CertificateReady=True/Ready", "")
 	})
@@ -135,28 +121,4 @@ func installCRD(t *testing.T, h *kubetest.Cluster, module, path string) {
 	definition, err := testkit.ModuleManifest(t.Context(), module, path)
 	kubetest.Must(t, err)
 	h.Create(t, definition)
-}
-
-// issue does the work of cert-manager: it gets a certificate from Pebble with a DNS-01 challenge.
-// It returns Pebble's root certificate.
-func issue(t *testing.T, dir, server, url, name string) *x509.CertPool {
-	acme, management := "127.0.0.1:"+freePort(t, 21200), "127.0.0.1:"+freePort(t, 21300)
-	shell(t, dir, "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=pebble -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem")
-	config := write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble":{"listenAddress":%q,"managementListenAddress":%q,"certificate":"cert.pem","privateKey":"key.pem"}}`, acme, management))
-	kubetest.StartProcess(t, testkit.Command{Name: "pebble", Path: program(t, "pebble"), Dir: dir, Args: []string{"-config", config, "-dnsserver", server}, Env: []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"}})
-	roots, web := x509.NewCertPool(), http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	poll.Eventually(t, kubetest.Timeout, "Pebble to start", func(context.Context) error {
-		for _, url := range []string{acme + "/dir", management + "/roots/0"} {
-			resp, err := web.Get("https://" + url)
-			if err != nil {
-				return err
-			}
-			defer resp.Body.Close()
-			pem, _ := io.ReadAll(resp.Body)
-			roots.AppendCertsFromPEM(pem)
-		}
-		return nil
-	})
-	shell(t, dir, fmt.Sprintf("LEGO_CA_CERTIFICATES=cert.pem PDNS_API_URL=%s PDNS_API_KEY=right PDNS_POLLING_INTERVAL=1 lego -a -m admin@example.com -s https://%s/dir -d %s --dns pdns --dns.resolvers %s --dns.disable-cp run", url, acme, name, server))
-	return roots
 }

@@ -20,7 +20,8 @@ const (
 	// ConditionPublished is true if the DNS server has the record. With spec.externalDNS, it is true
 	// once external-dns has read the DNSEndpoint.
 	ConditionPublished = "Published"
-	// ConditionCertificateReady is a copy of the Ready condition of the cert-manager Certificate.
+	// ConditionCertificateReady is true if the cert-manager Certificate is ready, and no control plane
+	// Machine is known to serve an earlier one.
 	ConditionCertificateReady = "CertificateReady"
 )
 

@@ -96,9 +96,9 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 	t.allocator.SetOccupied("the Nodes or Machines of namespace "+namespace, n.hosts(namespace))
 }
 
-// hosts returns the addresses of the namespace's targets. A tenant can invent its own, so they are only claims.
+// hosts returns the addresses of the namespace's targets. Its users can invent those, so they are only claims.
 func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
-	var hosts ipam.Hosts
+	hosts := ipam.Hosts{Quota: ipam.Unlimited}
 	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
 		hosts.Quota = addressQuota(tenant)
 		hosts.Trusted, hosts.Claimed = translate.NodeAddresses(tenant, maps.Values(n.groups))
@@ -114,12 +114,12 @@ func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
 		}
 		for i := range g.Spec.Targets {
 			v4, v6 := g.Spec.Targets[i].IPs()
-			hosts.Trusted = append(hosts.Trusted, v4, v6)
+			hosts.Claimed = append(hosts.Claimed, v4, v6)
 		}
 	}
-	hosts.Trusted = slices.DeleteFunc(hosts.Trusted, func(a netip.Addr) bool { return !a.IsValid() })
-	slices.SortFunc(hosts.Trusted, netip.Addr.Compare)
-	hosts.Trusted = slices.Compact(hosts.Trusted)
+	hosts.Claimed = slices.DeleteFunc(hosts.Claimed, func(a netip.Addr) bool { return !a.IsValid() })
+	slices.SortFunc(hosts.Claimed, netip.Addr.Compare)
+	hosts.Claimed = slices.Compact(hosts.Claimed)
 	return hosts
 }
 

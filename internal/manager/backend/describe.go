@@ -179,7 +179,11 @@ func degraded(req *Request, b Status) (reason, message string) {
 	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
 	passive := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
 	failingPods := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonBackendFailing })
+	unreachable := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) })
 	switch failure := trafficFailure(req, b); {
+	case unreachable >= 0 && !translate.ForService(req.LoadBalancer): // Nothing may hide this before a Cluster gets its endpoint.
+		p := b.Ignored[unreachable]
+		return p.Reason, p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
 	case len(failed) > 0:
@@ -220,15 +224,7 @@ func trafficFailure(req *Request, b Status) *diagnostic.Problem {
 		return down
 	}
 
-	forService := translate.ForService(req.LoadBalancer)
-	for _, p := range b.Ignored {
-		// A new control plane has no targets, which must not hide that its endpoint cannot work.
-		if !forService && translate.IsAddressFailure(p.Reason) {
-			return &diagnostic.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
-		}
-	}
-
-	switch {
+	switch forService := translate.ForService(req.LoadBalancer); {
 	case !translate.NeedsTargets(req.LoadBalancer):
 		if problem := backendFailure(req, b.addressesByTargetFamily()); problem != nil {
 			return problem

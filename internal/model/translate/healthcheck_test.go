@@ -105,7 +105,7 @@ func TestAllControlPlanePortsFollowAPIServer(t *testing.T) {
 			Ports:       c.ports,
 			Endpoint:    c.endpoint,
 		}}
-		if got := effectiveCheck(lb.TCP, 9345, apiServerPort(l), nil, nil, nil); got != readyz(c.want) {
+		if got := effectiveCheck(lb.TCP, 9345, apiServerPort(l), nil, nil, nil); got != toCheck(Readyz(), c.want) {
 			t.Errorf("%s: proxies run %s, want /readyz on port %d", name, got, c.want)
 		}
 		if got := toCheck(ProviderHealthCheck(l, nil), 9345); got.Port != c.want {

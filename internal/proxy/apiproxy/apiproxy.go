@@ -62,9 +62,8 @@ func (s servers) equal(o servers) bool {
 }
 
 func (s servers) check() lb.Check {
-	// An API server that allows no anonymous requests answers 401. It answers 403 while it starts.
 	return lb.Check{
-		Kind: lb.CheckHTTPS, Port: s.Port, Path: "/readyz", AdditionalStatusCodes: "401",
+		Kind: lb.CheckHTTPS, Port: s.Port, Path: "/readyz", Lenient: true,
 		Interval: 2 * time.Second, Timeout: 2 * time.Second, Rise: 1, Fall: 2,
 	}
 }
@@ -94,11 +93,14 @@ func Run(ctx context.Context, o Options) error {
 	}
 	for {
 		probes := map[lb.Probe]struct{}{}
+		peers := lb.Fallbacks{} // They show whether status 403 means that a server is starting.
 		for _, s := range []servers{tracked, fallback} {
+			peers[s.check()] = append(peers[s.check()], &lb.Fallback{Nodes: s.Addresses})
 			for _, a := range s.Addresses {
 				probes[lb.Probe{Check: s.check(), Address: a}] = struct{}{}
 			}
 		}
+		o.Health.SetFallbacks(name, peers)
 		o.Health.SetProbes(map[lb.TenantID]map[lb.Probe]struct{}{name: probes})
 		statuses, chosen := o.Health.Statuses(), tracked
 		if !tracked.usable(statuses) && (fallback.usable(statuses) || len(tracked.Addresses) == 0) {

@@ -57,7 +57,7 @@ func (p *planner) syncCertificate(ctx context.Context, zone *v1alpha1.DNSZone, r
 			set(v1alpha1.ConditionCertificateReady, metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(message))
 			result.RequeueAfter = p.backoff.When(record.Name)
 		} else {
-			set(v1alpha1.ConditionCertificateReady, metav1.ConditionTrue, clusterv1.ReasonReady, name+" is up to date.")
+			set(v1alpha1.ConditionCertificateReady, metav1.ConditionTrue, clusterv1.ReasonReady, name+" is ready.")
 			p.backoff.Forget(record.Name)
 			result.RequeueAfter = certificateResync
 		}

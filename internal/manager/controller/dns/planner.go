@@ -88,7 +88,7 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 		}
 		return reconcile.Result{}, err
 	case desired == nil || record.DeletionTimestamp != nil || desired.ZoneName != current.ZoneName || desired.Host != current.Host || desired.Source.Namespace != current.Source.Namespace:
-		return reconcile.Result{}, p.delete(ctx, zone, record, desired)
+		return reconcile.Result{}, p.delete(ctx, record, desired)
 	case !equality.Semantic.DeepEqual(desired, current):
 		next := record.DeepCopy()
 		next.Spec = *desired
@@ -122,11 +122,11 @@ func (p *planner) allowedClaims(ctx context.Context, zone *v1alpha1.DNSZone, nam
 }
 
 // delete deletes a DNSRecord. It leaves the records on the DNS server if their DNSZone is gone, or if
-// another DNSZone or hub takes them over. zone is the DNSZone that now has the name, or nil.
-func (p *planner) delete(ctx context.Context, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord, replacement *v1alpha1.DNSRecordSpec) error {
+// another DNSZone or hub takes them over.
+func (p *planner) delete(ctx context.Context, record *v1alpha1.DNSRecord, replacement *v1alpha1.DNSRecordSpec) error {
 	previous := &v1alpha1.DNSZone{}
 	err := p.m.Client.Get(ctx, client.ObjectKey{Name: record.Spec.ZoneName}, previous)
-	hasSuccessor := previous.DeletionTimestamp != nil && zone != nil && zone.Name != previous.Name
+	hasSuccessor := previous.DeletionTimestamp != nil && replacement != nil && replacement.ZoneName != previous.Name
 	if _, moved := p.moved.Load(record.Name); apierrors.IsNotFound(err) || hasSuccessor || moved && replacement == nil {
 		err = kube.RemoveFinalizer(ctx, p.m.Client, record, v1alpha1.FinalizerDNSRecord)
 	}

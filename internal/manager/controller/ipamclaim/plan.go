@@ -65,7 +65,7 @@ func answers(claims []claim) []netip.Addr {
 // that address again. But another claim is added, or a tenant could stall the pool with one false Node.
 func makePlan(s snapshot) plan {
 	var p plan
-	awaited, skipped := map[ipam.Family]int{}, map[ipam.Family]int{}
+	awaited := map[ipam.Family]int{}
 	conflicts := map[ipam.Family]*diagnostic.Problem{}
 	seen := sets.New[netip.Addr]()
 	for _, c := range s.claims {
@@ -93,7 +93,6 @@ func makePlan(s snapshot) plan {
 		ref := poolRefFor(s.source, c.family)
 		current := ref != nil && *ref == c.poolRef
 		if current && collision.WithHost && s.demand.Missing[c.family] > 0 {
-			skipped[c.family]++
 			conflicts[c.family] = s.problemOf(c, collision)
 			continue
 		}
@@ -116,12 +115,12 @@ func makePlan(s snapshot) plan {
 		if poolRefFor(s.source, family) == nil {
 			continue
 		}
-		for range min(s.demand.Missing[family], maxOpenClaims-skipped[family]) - awaited[family] {
+		for range min(s.demand.Missing[family], maxOpenClaims) - awaited[family] {
 			p.create = append(p.create, family)
 		}
 
 		// A skipped address matters only if the provider supplies no other.
-		if first := p.problemFor(family); conflicts[family] != nil && (first.Reason != "" || skipped[family] >= maxOpenClaims) {
+		if first := p.problemFor(family); conflicts[family] != nil && first.Reason != "" {
 			first.Message = strings.TrimSpace(conflicts[family].Message + " " + first.Message)
 			first.Reason = conflicts[family].Reason
 		}

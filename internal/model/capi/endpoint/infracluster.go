@@ -44,9 +44,9 @@ type InfraRule struct {
 	// Alternative is a clause that says how to use Fairlead with a kind that always creates its own
 	// endpoint. It may be empty.
 	Alternative string
-	// OwnsNetwork is true if deleting the InfraCluster deletes subnets or security groups, which fails
-	// while a provider's load balancer uses them.
-	OwnsNetwork bool
+	// NetworkUsers lists the kinds of load balancers that use the InfraCluster's subnets or security groups,
+	// and so block its deletion.
+	NetworkUsers []string
 }
 
 // infrastructure is the API group of most Cluster API infrastructure providers.
@@ -57,9 +57,9 @@ const infrastructure = "infrastructure.cluster.x-k8s.io"
 // August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func InfraRules() []InfraRule {
 	return []InfraRule{
-		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, OwnsNetwork: true, Settings: []Setting{
+		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{
 			{Field: "spec.controlPlaneLoadBalancer.loadBalancerType", Required: "disabled", Default: "classic"},
-		}},
+		}, NetworkUsers: []string{"AWSNetworkLoadBalancer", "AWSELBClassicLoadBalancer"}},
 		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{
 			{Field: "spec.controlPlaneEnabled", Required: "false", Default: "true"},
 		}},

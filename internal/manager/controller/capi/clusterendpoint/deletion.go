@@ -3,10 +3,13 @@ package clusterendpoint
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/capi/contract"
+	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -19,8 +22,12 @@ func isBeingDeleted(c *unstructured.Unstructured) bool {
 	return c.GetDeletionTimestamp() != nil && !contract.IsMoving(c) && !contract.IsPaused(c)
 }
 
+func networkUsers(infra contract.Reference) []string {
+	return rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind).NetworkUsers
+}
+
 // releaseNetwork deletes the LoadBalancers that would keep a deleted Cluster's network from being deleted.
-// Those are the ones that a provider implements, and that serve only the Cluster's Machines. named is the
+// Those are the ones in the same cloud, and that serve only the Cluster's Machines. named is the
 // LoadBalancer that the Cluster's annotations select, or "".
 //
 // Cluster API deletes the InfraCluster after the last Machine, so the endpoint works until then.
@@ -43,26 +50,39 @@ func (r *Reconciler) releaseNetwork(ctx context.Context, c *unstructured.Unstruc
 		if !belongs || l.DeletionTimestamp != nil {
 			continue
 		}
-		if err := r.releaseLoadBalancer(ctx, c, l); err != nil {
+
+		kind, err := r.providerKind(ctx, l)
+		if err == nil && slices.Contains(networkUsers(infra), kind) {
+			err = r.releaseLoadBalancer(ctx, c, l)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// releaseLoadBalancer deletes l if a provider implements it and nothing else depends on it.
-func (r *Reconciler) releaseLoadBalancer(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) error {
-	var class *v1alpha1.LoadBalancerClass
-	if l.Spec.ClassName != "" {
-		class = &v1alpha1.LoadBalancerClass{}
-		if err := r.Client.Get(ctx, client.ObjectKey{Name: l.Spec.ClassName}, class); client.IgnoreNotFound(err) != nil {
-			return fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
-		}
+// providerKind returns the kind of the provider's object that implements l, or "" if there is none.
+func (r *Reconciler) providerKind(ctx context.Context, l *clusterv1.LoadBalancer) (string, error) {
+	if l.Spec.InfrastructureRef != nil {
+		return l.Spec.InfrastructureRef.Kind, nil
 	}
-	if translate.BackendOf(l, class).Health != translate.HealthFromResource {
-		return nil
+	if l.Spec.ClassName == "" {
+		return "", nil
 	}
 
+	class := &v1alpha1.LoadBalancerClass{}
+	if err := r.Client.Get(ctx, client.ObjectKey{Name: l.Spec.ClassName}, class); client.IgnoreNotFound(err) != nil {
+		return "", fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
+	}
+	if class.Spec.InfrastructureTemplate == nil {
+		return "", nil
+	}
+	return strings.TrimSuffix(class.Spec.InfrastructureTemplate.Kind, "Template"), nil
+}
+
+// releaseLoadBalancer deletes l unless something else than Cluster c depends on it.
+func (r *Reconciler) releaseLoadBalancer(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) error {
 	if other := r.otherUse(c, l); other != "" {
 		r.recordEvent(c, "Warning", EventDeletionBlocked, fmt.Sprintf(
 			"LoadBalancer %s is kept because %s. If it is in the Cluster's network, the deletion cannot finish until you delete it.", l.Name, other))

@@ -124,8 +124,8 @@ func TestCreatedLoadBalancerSuitsProviders(t *testing.T) {
 
 func TestClusterPollsForLateControlPlaneObject(t *testing.T) {
 	r, _ := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")))
-	if got := settle(t, r).RequeueAfter; got != referencePollInterval {
-		t.Errorf("RequeueAfter = %s, want %s", got, referencePollInterval)
+	if got := settle(t, r).RequeueAfter; got != pollInterval {
+		t.Errorf("RequeueAfter = %s, want %s", got, pollInterval)
 	}
 }
 

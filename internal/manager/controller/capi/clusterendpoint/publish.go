@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -19,6 +20,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -109,6 +111,15 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 		}
 	}
 	return out, nil
+}
+
+// awaitsCreationOrPublication reports whether Cluster c names a LoadBalancer that does not exist, or has
+// one and no endpoint yet.
+func (f *loadBalancerSet) awaitsCreationOrPublication(c *unstructured.Unstructured) bool {
+	if f.primary == nil {
+		return f.named != ""
+	}
+	return !contract.Endpoint(c).IsComplete()
 }
 
 func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {

@@ -195,7 +195,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		requeue = pollInterval // The Cluster's endpoint cannot change while a kubeconfig Secret or Machine uses it, so check again later.
 	case unverifiedFor > 0:
 		requeue = unverifiedFor
-	case facts.Missing != "" && facts.PauseReason == "" && (lbs.primary == nil || !contract.Endpoint(c).IsComplete()):
+	case facts.Missing != "" && facts.PauseReason == "" && lbs.awaitsCreationOrPublication(c):
 		requeue = referencePollInterval
 	case lbs.primary == nil && control.Name != "" && !contract.Endpoint(c).IsComplete():
 		requeue = pollInterval // The control plane object is not watched, and its annotations may yet change.
@@ -211,7 +211,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}); err != nil {
 		return reconcile.Result{}, err
 	}
-	if isBeingDeleted(c) && rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind).OwnsNetwork {
+	if isBeingDeleted(c) && len(networkUsers(infra)) > 0 {
 		requeue = referencePollInterval
 		if err := r.releaseNetwork(ctx, c, infra, named); err != nil {
 			return reconcile.Result{}, err
