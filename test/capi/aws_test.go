@@ -45,9 +45,7 @@ func TestClusterOnAWS(t *testing.T) {
 		l.sh("kubectl apply -f " + l.write("route53.yaml", example))
 		l.awaitCluster(3)
 
-		// The provider's own load balancer is the control. It removes a Machine after its etcd member.
-		own := l.sh("kubectl get awscluster my-cluster -o jsonpath='{.spec.controlPlaneEndpoint.host}:6443'")
-		l.rollOutUnderLoad("my-cluster-control-plane", l.startClientAt(viaControl, own))
+		l.rollOutUnderLoad("my-cluster-control-plane", l.startClientAt(viaControl, l.startControlBalancer(aws)))
 
 		l.deleteRecipe()
 		l.sh(`kubectl delete --ignore-not-found -f "$HOME/route53.yaml" --timeout=2m`)

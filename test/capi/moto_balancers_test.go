@@ -17,6 +17,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // emulatedCheckInterval is the shortest interval that AWS allows. Two equal results change a target's health.
@@ -158,6 +161,32 @@ func (a *awsEmulator) setBalancers(configs map[string]balancerConfig) error {
 		}
 	}
 	return nil
+}
+
+// startControlBalancer runs a load balancer that relies on health checks: every running instance is a target.
+// It returns the address and port.
+func (l *lab) startControlBalancer(aws *awsEmulator) string {
+	const address, port = "127.0.0.9", "6443"
+	b := newEmulatedBalancer(address)
+	l.t.Cleanup(b.stop)
+
+	kubetest.Run(l.t, "updating the control's targets", func(ctx context.Context) error {
+		for backoff.Sleep(ctx, labPollInterval) {
+			vms, err := aws.virtualMachines(ctx)
+			if err != nil {
+				return err
+			}
+			config := balancerConfig{port: port, targetPort: port, targets: map[string]string{}, checkPath: "/readyz", checkCodes: "200"}
+			for _, vm := range vms {
+				config.targets[vm.name] = vm.address
+			}
+			if err := b.update(config); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return net.JoinHostPort(address, port)
 }
 
 // emulatedBalancer forwards TCP connections to its healthy targets or, like an NLB, to all if none is healthy.
