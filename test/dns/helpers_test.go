@@ -56,7 +56,7 @@ func startHubWithoutManager(t *testing.T) *kubetest.Cluster {
 }
 
 const cluster = `{apiVersion: cluster.x-k8s.io/v1beta2, kind: Cluster, metadata: {name: my-cluster, namespace: default, annotations: {loadbalancer.cluster.x-k8s.io/name: my-cluster-api}},
-  spec: {controlPlaneRef: {apiGroup: controlplane.cluster.x-k8s.io, kind: X, name: x}}}`
+  spec: {clusterNetwork: {serviceDomain: cluster.local}}}`
 
 func run(t *testing.T, path string, args ...string) *testkit.Process {
 	return kubetest.StartProcess(t, testkit.Command{Name: filepath.Base(path), Path: program(t, path), Args: args})

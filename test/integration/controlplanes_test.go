@@ -45,7 +45,7 @@ func ownedBy(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 func (h *hub) createExternalCluster(name string) (*unstructured.Unstructured, *controlplanev1.ExternalControlPlane) {
 	h.t.Helper()
 	c := h.newCluster(name, nil)
-	kubetest.Must(h.t, unstructured.SetNestedField(c.Object, "ExternalControlPlane", "spec", "controlPlaneRef", "kind"))
+	h.setControlPlaneRef(c, "ExternalControlPlane")
 	poll.Eventually(h.t, waitTimeout, "Cluster "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, c) })
 	x := &controlplanev1.ExternalControlPlane{
 		ObjectMeta: ownedBy(name, c),

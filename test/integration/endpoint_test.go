@@ -23,8 +23,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+// setControlPlaneRef makes a Cluster refer to the control plane object with the same name.
+func (h *hub) setControlPlaneRef(cluster *unstructured.Unstructured, kind string) {
+	ref := map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": kind, "name": cluster.GetName()}
+	kubetest.Must(h.t, unstructured.SetNestedMap(cluster.Object, ref, "spec", "controlPlaneRef"))
+}
+
+// newCluster returns a Cluster that refers to no other object, because Fairlead would wait for that.
 func (h *hub) newCluster(name string, endpoint map[string]any) *unstructured.Unstructured {
-	spec := map[string]any{"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "KubeadmControlPlane", "name": name}}
+	spec := map[string]any{"clusterNetwork": map[string]any{"serviceDomain": "cluster.local"}}
 	if endpoint != nil {
 		spec["controlPlaneEndpoint"] = endpoint
 	}

@@ -37,7 +37,7 @@ func testHostAddressesInPool(h *hub) {
 	requester.Spec.Addresses = []string{ofNode}
 	h.Create(h.t, requester)
 	h.waitFor(requester, "AddressAllocated=False/AddressInUse")
-	h.waitForPoolMessage(h.newPool(), "Nodes of namespace "+h.name)
+	h.waitForPoolMessage(h.newPool(), "Nodes or Machines of namespace "+h.name)
 
 	// The Node gives up its address, and claims one that is allocated.
 	h.update(nodes, func(client.Object) { nodes.Spec.Targets[0].Addresses = []string{free} })

@@ -92,6 +92,7 @@ func (f *targetFixture) createCase(p publishCase) {
 		kcp.SetAnnotations(named)
 	}
 	f.Create(f.t, kcp)
+	f.setControlPlaneRef(c, "KubeadmControlPlane")
 	if p.infra != nil {
 		spec["infrastructureRef"] = map[string]any{"apiGroup": "infrastructure.cluster.x-k8s.io", "kind": "Metal3Cluster", "name": p.id}
 		infra := map[string]any{}

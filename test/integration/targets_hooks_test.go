@@ -79,11 +79,7 @@ func testHookTypes(f *targetFixture) {
 // control plane is being deleted.
 func testControlPlaneDeletion(f *targetFixture) {
 	c := f.newCluster("prod", nil)
-	f.update(c, func(o client.Object) {
-		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, "ExternalControlPlane", "spec", "controlPlaneRef", "kind"); err != nil {
-			f.t.Error(err)
-		}
-	})
+	f.update(c, func(o client.Object) { f.setControlPlaneRef(o.(*unstructured.Unstructured), "ExternalControlPlane") })
 	plane := &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "prod", Finalizers: []string{"example.com/held"}}}
 	f.Create(f.t, plane)
 	m := f.createMachine("a1", "prod")

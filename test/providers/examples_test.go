@@ -97,7 +97,6 @@ func (h *hub) createAnnotatedCluster(t *testing.T, namespace string) *unstructur
 	cluster := newCluster(namespace)
 	cluster.SetName("my-cluster")
 	cluster.SetAnnotations(map[string]string{targetstate.NameAnnotation: exampleName})
-	kubetest.Must(t, unstructured.SetNestedField(cluster.Object, "KubeadmControlPlane", "spec", "controlPlaneRef", "kind"))
 	h.Ensure(t, kubetest.Namespace(namespace), cluster)
 	return cluster
 }

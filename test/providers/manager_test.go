@@ -55,7 +55,7 @@ func fooLB(namespace, name string) *api.FooLoadBalancer {
 
 func newCluster(namespace string) *unstructured.Unstructured {
 	c := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
-		"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "X", "name": "x"},
+		"clusterNetwork": map[string]any{"serviceDomain": "cluster.local"},
 	}}}
 	c.SetAPIVersion("cluster.x-k8s.io/v1beta2")
 	c.SetKind("Cluster")

@@ -57,9 +57,6 @@ func (r *Reconciler) ensureLoadBalancer(
 		}
 		return nil
 	}
-	if hasTopology(c) && control.Name == "" {
-		return nil // The ports depend on the control plane's kind, which Cluster API is about to set.
-	}
 	if facts.Missing != "" {
 		r.recordEvent(c, "Normal", EventWaiting, fmt.Sprintf("LoadBalancer %s will be created when %s exists.", named, facts.Missing))
 		return nil
@@ -85,12 +82,15 @@ func (r *Reconciler) ensureLoadBalancer(
 	return nil
 }
 
-// firstMissing returns the kind and name of the first object that does not exist, or "".
-func firstMissing(references ...contract.Reference) string {
-	for _, reference := range references {
-		if reference.Missing {
-			return reference.String()
-		}
+// firstMissing names an object of Cluster c that does not exist yet, or returns "".
+func firstMissing(c *unstructured.Unstructured, infra, control contract.Reference) string {
+	switch {
+	case hasTopology(c) && control.Name == "": // Cluster API is about to set both references.
+		return "the control plane object from the ClusterClass"
+	case infra.Missing:
+		return infra.String()
+	case control.Missing:
+		return control.String()
 	}
 	return ""
 }

@@ -121,7 +121,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	facts := rules.Input{
-		PauseReason: endpointPauseReason(c), Missing: firstMissing(infra, control), Cluster: contract.Endpoint(c), InUse: true,
+		PauseReason: endpointPauseReason(c), Missing: firstMissing(c, infra, control), Cluster: contract.Endpoint(c), InUse: true,
 		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: lbs.primaryInput(),
 	}
 	if facts.PauseReason == "" {
