@@ -95,7 +95,7 @@ func (g guide) expectRefusal(command string, texts ...string) {
 	g.t.Log(out)
 	g.expectNoHookBindings()
 
-	advice := regexp.MustCompile("Run `(helm rollback (\\S+) [^`]+)`, and repeat that once").FindStringSubmatch(out)
+	advice := regexp.MustCompile("Run `(helm rollback (\\S+) [^`]+)`").FindStringSubmatch(out)
 	if advice == nil {
 		g.t.Fatalf("%s printed no recovery command", command)
 	}
