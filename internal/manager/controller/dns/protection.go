@@ -14,7 +14,7 @@ import (
 )
 
 // byZone indexes DNSRecords by the name of their DNSZone.
-const byZone = "fairlead.dev/dns-zone"
+const byZone = "zoneName"
 
 // zoneProtector keeps a DNSZone while it has DNSRecords, because their removal needs its server and
 // credentials. A file of manifests can then be deleted in any order.
