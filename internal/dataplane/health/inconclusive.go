@@ -52,11 +52,14 @@ func (c *Checker) judgeInconclusive(s *state, answer error, now time.Time) error
 // hasHealthyPeerIn reports whether another target of the group is healthy, passed its last check
 // and matches.
 func (c *Checker) hasHealthyPeerIn(group *lb.Fallback, s *state, matches func(*state) bool) bool {
+	isHealthyPeer := func(p lb.Probe) bool {
+		peer := c.probes[p]
+		return peer != nil && peer != s && peer.Status == lb.Healthy && peer.Err == nil && matches(peer)
+	}
 	for _, address := range group.Nodes {
-		peer := c.probes[lb.Probe{Check: s.Check, Address: address}]
-		if peer != nil && peer != s && peer.Status == lb.Healthy && peer.Err == nil && matches(peer) {
+		if isHealthyPeer(lb.Probe{Check: s.Check, Address: address}) {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(group.OtherPeers, isHealthyPeer)
 }

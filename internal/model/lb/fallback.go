@@ -15,6 +15,9 @@ type Fallback struct {
 	Nodes []netip.Addr
 	// NotReady lists the Nodes that Cluster API does not report as ready. Only lenient checks use it.
 	NotReady []netip.Addr
+	// OtherPeers lists the probes that reach the same cluster as Nodes by another route, such as its
+	// load balancer, possibly on another port. Only lenient checks use it.
+	OtherPeers []Probe
 	// TCPPorts holds the TCP node ports of the pools that use the check, with one non-empty list for each
 	// namespace of the cluster.
 	TCPPorts [][]uint16

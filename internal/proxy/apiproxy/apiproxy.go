@@ -68,6 +68,14 @@ func (s servers) check() lb.Check {
 	}
 }
 
+func (s servers) probes() []lb.Probe {
+	var probes []lb.Probe
+	for _, a := range s.Addresses {
+		probes = append(probes, lb.Probe{Check: s.check(), Address: a})
+	}
+	return probes
+}
+
 func (s servers) usable(h lb.Health) bool {
 	return slices.ContainsFunc(s.Addresses, func(a netip.Addr) bool { return h.Status(s.check(), a) != lb.Unhealthy })
 }
@@ -93,13 +101,12 @@ func Run(ctx context.Context, o Options) error {
 	}
 	for {
 		probes := map[lb.Probe]struct{}{}
-		peers := lb.Fallbacks{} // They show whether status 403 means that a server is starting.
-		for _, s := range []servers{tracked, fallback} {
-			peers[s.check()] = append(peers[s.check()], &lb.Fallback{Nodes: s.Addresses})
-			for _, a := range s.Addresses {
-				probes[lb.Probe{Check: s.check(), Address: a}] = struct{}{}
-			}
+		for _, p := range append(tracked.probes(), fallback.probes()...) {
+			probes[p] = struct{}{}
 		}
+		// The other servers and the fallback show whether status 403 means that a server is starting.
+		peers := lb.Fallbacks{tracked.check(): {{Nodes: tracked.Addresses, OtherPeers: fallback.probes()}}}
+		peers[fallback.check()] = append(peers[fallback.check()], &lb.Fallback{Nodes: fallback.Addresses})
 		o.Health.SetFallbacks(name, peers)
 		o.Health.SetProbes(map[lb.TenantID]map[lb.Probe]struct{}{name: probes})
 		statuses, chosen := o.Health.Statuses(), tracked

@@ -25,7 +25,9 @@ import (
 )
 
 func TestProxyUsesFallbackOnlyWhileSavedServersAreUnready(t *testing.T) {
+	// The saved server starts together with the proxy, which has therefore never seen it pass a check.
 	var unready atomic.Bool
+	unready.Store(true)
 	serve := func(name string) uint16 {
 		s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if name == "saved" && unready.Load() && r.URL.Path == "/readyz" {
@@ -49,7 +51,7 @@ func TestProxyUsesFallbackOnlyWhileSavedServersAreUnready(t *testing.T) {
 	defer kubetest.Run(t, "the proxy", func(ctx context.Context) error { return Run(ctx, o) })()
 
 	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	for _, want := range []string{"saved", "fallback", "saved"} {
+	for _, want := range []string{"fallback", "saved", "fallback", "saved"} {
 		unready.Store(want == "fallback")
 		poll.Eventually(t, time.Minute, "a response from the "+want+" server", func(context.Context) error {
 			resp, err := web.Get("https://" + o.Listen.String())
