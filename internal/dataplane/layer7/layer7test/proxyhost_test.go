@@ -289,9 +289,12 @@ func (h *proxyHost) serveOn(l net.Listener, status string) {
 			if err != nil {
 				return
 			}
-			_, _ = http.ReadRequest(bufio.NewReader(conn))
-			_, _ = conn.Write(response(status))
-			conn.Close()
+			// A connection may never send its request: the rules can return just after its handshake.
+			go func() {
+				defer conn.Close()
+				_, _ = http.ReadRequest(bufio.NewReader(conn))
+				_, _ = conn.Write(response(status))
+			}()
 		}
 	}()
 }
