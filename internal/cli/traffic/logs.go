@@ -3,7 +3,6 @@ package traffic
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"time"
@@ -97,7 +96,7 @@ func (l Logs) print(batch telemetry.LogBatch) error {
 
 func (l Logs) printEntry(e telemetry.LogEntry) error {
 	if l.JSON {
-		return json.NewEncoder(l.Out).Encode(e)
+		return output.WriteJSONLine(l.Out, e)
 	}
 
 	line := fmt.Sprintf("%s %s %s %s%s %d %s %s", e.Time.Local().Format("15:04:05.000"), e.Client, e.Method, e.Host, e.Path,

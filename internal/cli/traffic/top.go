@@ -2,7 +2,6 @@ package traffic
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"strings"
 	"time"
@@ -66,7 +65,7 @@ func (t Top) Run(ctx context.Context, source Source) error {
 
 func (t Top) print(snapshot telemetry.Snapshot) error {
 	if t.JSON {
-		return json.NewEncoder(t.Out).Encode(snapshot)
+		return output.WriteJSONLine(t.Out, snapshot)
 	}
 
 	var screen strings.Builder // A single write avoids flicker.
