@@ -52,6 +52,9 @@ type record struct {
 	ensured, targets string
 	stopped          map[string]time.Time
 	failed           failedUpdate
+	// creationReason is the reason of the event to emit once the load balancer exists. It is set before
+	// the call that creates the load balancer, because a call that times out may still succeed.
+	creationReason string
 	// resyncAt is the time reserved in Options.Budget.
 	resyncAt time.Time
 	// failures counts consecutive failed reconciles, and idlePolls counts consecutive polls without a
@@ -280,8 +283,11 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		return nil, requeueResync, nil
 	}
 	p.absent = !found
-	recreated := !found && w.ID != ""
 	if !found {
+		p.rec.creationReason = contract.ReasonCreated
+		if w.ID != "" {
+			p.rec.creationReason = contract.ReasonRecreated
+		}
 		w.ID = ""
 	}
 	text, err := json.Marshal(w)
@@ -311,12 +317,9 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		return nil, p.handleProviderError(ctx, Terminal("provider bug: the returned load balancer has no ID")), nil
 	}
 	p.state, p.exists, p.absent = &state, true, false
-	if !found {
-		reason := contract.ReasonCreated
-		if recreated {
-			reason = contract.ReasonRecreated
-		}
-		p.event(corev1.EventTypeNormal, reason, "Ensure", "Created external load balancer %s.", state.ID)
+	if p.rec.creationReason != "" {
+		p.event(corev1.EventTypeNormal, p.rec.creationReason, "Ensure", "Created external load balancer %s.", state.ID)
+		p.rec.creationReason = ""
 	}
 	spec, _ := p.object.Contract()
 	ours := spec.ID == "" || createdID != ""

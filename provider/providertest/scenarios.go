@@ -267,6 +267,7 @@ func testLostResponse(p *fixture) {
 	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) { w.dropResult = true })
 	p.create(l)
 	p.waitFor(o, "Ready=True")
+	p.waitForEvent(o, contract.ReasonCreated)
 	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) {
 		if w.droppedID == "" || w.droppedID != specOf(o).ID {
 			p.t.Errorf("first Ensure created %q, but spec.id is %q", w.droppedID, specOf(o).ID)
