@@ -107,7 +107,9 @@ race() {
 }
 
 race_sample() {
-  race internal/{model/lb,dataplane/health,dataplane/builtin} test/framework/traffic
+  race internal/{model/lb,dataplane/health,dataplane/builtin}
+  # These tests send traffic in real time, so no other package may compile or run beside them.
+  race test/framework/traffic
 }
 
 race_all() {
