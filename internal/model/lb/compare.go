@@ -56,6 +56,7 @@ func (c Check) Compare(o Check) int {
 		strings.Compare(c.AdditionalStatusCodes, o.AdditionalStatusCodes),
 		cmp.Compare(c.ProxyProtocol, o.ProxyProtocol),
 		compareBool(c.Lenient, o.Lenient),
+		cmp.Compare(c.Tenant, o.Tenant),
 	)
 }
 

@@ -70,6 +70,9 @@ type Check struct {
 	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
 	// header carries no client address: it says UNKNOWN in version 1 and LOCAL in version 2.
 	ProxyProtocol int
+	// Tenant is set if the result also depends on that tenant's Fallback. Tenants then share no probe, so
+	// one cannot decide the health of another's targets by listing the same addresses.
+	Tenant TenantID `json:",omitempty"`
 }
 
 // Default settings of a Check.

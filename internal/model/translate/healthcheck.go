@@ -96,6 +96,14 @@ func effectiveCheck(p lb.Protocol, port, apiPort uint16, own, group, class *clus
 	return toCheck(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
 }
 
+// forTenant returns c for the exclusive use of a tenant if it can have a Fallback, and otherwise c itself.
+func forTenant(c lb.Check, namespace string) lb.Check {
+	if c.Lenient || c.Kind == lb.CheckHTTP {
+		c.Tenant = lb.TenantID(namespace)
+	}
+	return c
+}
+
 // targetsAPIServers reports whether the targets of l are control plane Machines.
 func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine

@@ -170,3 +170,19 @@ func TestProviderHealthCheck(t *testing.T) {
 		t.Errorf("proxies run %+v, want a lenient check that accepts no error by its status alone", c)
 	}
 }
+
+// Equal checks share a probe, whose result would depend on the fallback of only one of their tenants.
+func TestChecksWithFallbacksBelongToOneTenant(t *testing.T) {
+	nodes := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: kubeProxyHealthPort}
+	for name, check := range map[string]*clusterv1.HealthCheck{"API servers": Readyz(), "Nodes": nodes} {
+		o := directObjects()
+		o.LoadBalancers[0].Spec.HealthCheck = check
+		b := New(Options{ProxyPool: "edge", Announce: true})
+		b.setAll(o)
+
+		s := b.Config().Tenants["shop"]
+		if got := s.Pools[s.Frontends[0].Pool].Check.Tenant; got != "shop" {
+			t.Errorf("%s: the check belongs to tenant %q, want shop", name, got)
+		}
+	}
+}

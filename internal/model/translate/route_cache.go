@@ -146,13 +146,14 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 		r.uses.add(selection, family)
 
 		port := portNumber(backend.Port)
+		check := effectiveCheck(lb.TCP, port, 0, nil, selection.check, validOrNil(defaults.HealthCheck))
 		r.pools = append(r.pools, &lb.Pool{
 			ID:           id,
 			Group:        groupID(family, selection.key),
 			Port:         port,
 			Hash:         lb.HashFlow,
 			FailOpen:     true,
-			Check:        effectiveCheck(lb.TCP, port, 0, nil, selection.check, validOrNil(defaults.HealthCheck)),
+			Check:        forTenant(check, n.name),
 			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaults.DrainTimeout), maxDrainTimeout(n.tenant)),
 		})
 	}
