@@ -98,13 +98,12 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 
 // hosts returns the addresses of the namespace's targets. Its users can invent those, so they are only claims.
 func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
-	hosts := ipam.Hosts{Quota: ipam.Unlimited}
 	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
-		hosts.Quota = addressQuota(tenant)
-		hosts.Trusted, hosts.Claimed = translate.NodeAddresses(tenant, maps.Values(n.groups))
-		return hosts
+		trusted, claimed := translate.NodeAddresses(tenant, maps.Values(n.groups))
+		return ipam.Hosts{Trusted: trusted, Claimed: claimed, Quota: addressQuota(tenant)}
 	}
 
+	hosts := ipam.Hosts{InHub: true}
 	for _, g := range n.groups {
 		// An agent wrote the other groups. Their Tenant is gone, or has not been observed yet.
 		isFromManager := g.Annotations[v1alpha1.AnnotationOrigin] == "" && g.Status.Tenant == "" &&

@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 
@@ -19,6 +20,24 @@ type Hosts struct {
 	Claimed []netip.Addr
 	// Quota may be Unlimited.
 	Quota int
+	// InHub is true if the Claimed addresses come from a namespace without a Tenant. Its users can invent
+	// them too, but a low MaxPerTenant must not let a pool allocate the address of a real Machine.
+	InHub bool
+}
+
+// minSkippedInHub is the number of addresses that every pool skips for Hosts with InHub set.
+const minSkippedInHub = 32
+
+// limitIn returns how many of the Claimed addresses a pool skips. The result may be Unlimited.
+func (h Hosts) limitIn(p *poolState) int {
+	if h.InHub {
+		half := min(max(p.v4.size, p.v6.size)/2, math.MaxInt32)
+		return max(minSkippedInHub, int(half))
+	}
+	if h.Quota == Unlimited || p.MaxPerTenant == Unlimited {
+		return max(h.Quota, p.MaxPerTenant) // Unlimited is negative.
+	}
+	return min(h.Quota, p.MaxPerTenant)
 }
 
 // SetOccupied replaces the addresses of a group of hosts, such as the Nodes of one cluster, and returns the
@@ -28,7 +47,8 @@ type Hosts struct {
 // address of its ranges as a Node.
 func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []string) {
 	previous := l.occupants[occupant]
-	if slices.Equal(previous.Trusted, hosts.Trusted) && slices.Equal(previous.Claimed, hosts.Claimed) && previous.Quota == hosts.Quota {
+	sameLimit := previous.Quota == hosts.Quota && previous.InHub == hosts.InHub
+	if sameLimit && slices.Equal(previous.Trusted, hosts.Trusted) && slices.Equal(previous.Claimed, hosts.Claimed) {
 		return nil
 	}
 	if len(hosts.Trusted)+len(hosts.Claimed) == 0 {
@@ -56,10 +76,8 @@ func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []
 func (p *poolState) countOccupied(occupant string, hosts Hosts, sign int) (found bool) {
 	trusted, claimed := p.inRanges(hosts.Trusted), p.inRanges(hosts.Claimed)
 	accepted := len(claimed)
-	for _, limit := range []int{hosts.Quota, p.MaxPerTenant} {
-		if limit != Unlimited {
-			accepted = min(accepted, limit)
-		}
+	if limit := hosts.limitIn(p); limit != Unlimited {
+		accepted = min(accepted, limit)
 	}
 
 	for _, a := range slices.Concat(trusted, claimed[:accepted]) {

@@ -131,3 +131,16 @@ func TestProxyAddressIsAvailableThroughHostPool(t *testing.T) {
 		t.Errorf("got %+v, want a host port", d)
 	}
 }
+
+func TestPoolSkipsHubMachinesUpToItsOwnLimit(t *testing.T) {
+	p := pool(t, "public", 1, "192.0.2.1-192.0.2.100")
+	p.MaxPerTenant = 2
+	l := withPools(p)
+
+	var all []byte
+	for last := range byte(100) {
+		all = append(all, last+1)
+	}
+	l.SetOccupied("machines", Hosts{Claimed: endingIn(all...), InHub: true})
+	expectHost(t, l, newRequest("other", "web", 80), 51)
+}

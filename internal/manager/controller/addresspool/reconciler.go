@@ -259,8 +259,8 @@ func occupiedMessage(counts ipam.Counts) string {
 }
 
 func overLimitMessage(occupants []string) string {
-	return fmt.Sprintf("The pool can allocate some addresses of %s, because they exceed spec.maxPerTenant or the Tenant's "+
-		"spec.quota.addresses. If these Nodes exist, remove their addresses from spec.ranges.", diagnostic.List(occupants, 10))
+	return fmt.Sprintf("The pool can allocate some addresses of %s, because they exceed the number that it skips "+
+		"for one namespace. If these hosts exist, remove their addresses from spec.ranges.", diagnostic.List(occupants, 10))
 }
 
 // outOfRangeMessage describes the allocations whose address or port was removed from the pool.
