@@ -145,6 +145,15 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a time, such as 2026-01-02T03:04:05Z
                       rule: timestamp(self).getFullYear() >= 0
+                  outdatedMachines:
+                    description: outdatedMachines names the control plane Machines
+                      that still serve an earlier certificate.
+                    items:
+                      maxLength: 253
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - issueTime
                 - notAfter

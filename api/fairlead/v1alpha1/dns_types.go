@@ -316,6 +316,12 @@ type IssuedCertificate struct {
 	// notAfter is when the certificate expires.
 	// +required
 	NotAfter metav1.Time `json:"notAfter"`
+	// outdatedMachines names the control plane Machines that still serve an earlier certificate.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=atomic
+	OutdatedMachines []string `json:"outdatedMachines,omitempty"`
 }
 
 // DNSRecordStatus is the observed state of a DNSRecord.

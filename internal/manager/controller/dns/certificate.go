@@ -26,8 +26,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// certificateResync is how soon a renewal is noticed. Certificates are not watched.
-const certificateResync = 2 * time.Minute
+const (
+	// certificateResync is how soon a renewal is noticed. Certificates are not watched.
+	certificateResync = 2 * time.Minute
+	// maxOutdatedMachines is the API's limit on status.certificate.outdatedMachines.
+	maxOutdatedMachines = 32
+)
 
 // certificateStatus is the part of a cert-manager Certificate's status that Fairlead reads.
 type certificateStatus struct {
@@ -53,7 +57,10 @@ func (p *planner) syncCertificate(ctx context.Context, zone *v1alpha1.DNSZone, r
 		set := conditions.Setter(&next.Status.Conditions, record.Generation)
 		name := "Certificate " + record.Spec.Source.Namespace + "/" + certificateName(record)
 		if problem != nil {
-			message := diagnostic.Truncate(name+": "+problem.Message, 1024)
+			message := problem.Message
+			if problem.Reason != v1alpha1.ReasonMachinesOutdated { // That message needs its whole length for a command.
+				message = name + ": " + message
+			}
 			set(v1alpha1.ConditionCertificateReady, metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(message))
 			result.RequeueAfter = p.backoff.When(record.Name)
 		} else {
@@ -118,20 +125,20 @@ func (p *planner) applyCertificate(ctx context.Context, zone *v1alpha1.DNSZone, 
 	return applied.Status, err
 }
 
-// issuedCertificate returns the new status.certificate. The start of a certificate's validity does not show
+// issuedCertificate returns the times for status.certificate. The start of a certificate's validity does not show
 // when it was renewed, because issuers set that up to an hour into the past.
 func issuedCertificate(previous *v1alpha1.IssuedCertificate, status certificateStatus, now metav1.Time) *v1alpha1.IssuedCertificate {
 	switch {
 	case previous == nil:
 		return &v1alpha1.IssuedCertificate{IssueTime: status.NotBefore, NotAfter: status.NotAfter}
 	case previous.NotAfter.Equal(&status.NotAfter):
-		return previous
+		return &v1alpha1.IssuedCertificate{IssueTime: previous.IssueTime, NotAfter: previous.NotAfter}
 	}
 	return &v1alpha1.IssuedCertificate{IssueTime: now, NotAfter: status.NotAfter}
 }
 
 // outdatedMachinesProblem returns a problem if control plane Machines have an earlier certificate than the
-// record. A Machine gets its copy with its bootstrap data, and never again.
+// record, and lists them in the record's status. A Machine gets its copy with its bootstrap data, and never again.
 func (p *planner) outdatedMachinesProblem(ctx context.Context, record *v1alpha1.DNSRecord) (*diagnostic.Problem, error) {
 	control, machines, err := p.controlPlaneOf(ctx, record.Spec.Source)
 	if err != nil || control.Object == nil || !mentions(control.Object, certificateName(record)) {
@@ -150,8 +157,19 @@ func (p *planner) outdatedMachinesProblem(ctx context.Context, record *v1alpha1.
 		return nil, nil
 	}
 	slices.Sort(outdated)
-	return diagnostic.Problemf(v1alpha1.ReasonMachinesOutdated, "the Machines %s are older than this certificate, and serve the previous one "+
-		"until it expires. %s", diagnostic.List(outdated, 7), rolloutAdvice(control.Object, issued.Time)), nil
+	record.Status.Certificate.OutdatedMachines = outdated[:min(len(outdated), maxOutdatedMachines)]
+	message := outdatedMessage(outdated, rolloutAdvice(control.Object, issued.Time))
+	return &diagnostic.Problem{Reason: v1alpha1.ReasonMachinesOutdated, Message: message}, nil
+}
+
+// outdatedMessage names the Machines only if that leaves room for the whole advice, which has a command.
+func outdatedMessage(machines []string, advice string) string {
+	const format = "%s serve the previous certificate. %s"
+	message := fmt.Sprintf(format, "The Machines "+strings.Join(machines, ", "), advice)
+	if len(message) < conditions.MaxMessage { // The caller adds a period.
+		return message
+	}
+	return fmt.Sprintf(format, "The status.certificate.outdatedMachines", advice)
 }
 
 // controlPlaneOf returns the control plane object and the Machines behind the LoadBalancer of a name. It
@@ -221,6 +239,6 @@ func rolloutAdvice(controlPlane *unstructured.Unstructured, before time.Time) st
 	if controlPlane.GroupVersionKind().Version == "v1beta1" {
 		patch = `{"spec":{"rolloutAfter":%q}}`
 	}
-	return fmt.Sprintf("Run `kubectl -n %s patch kubeadmcontrolplane %s --type=merge -p '%s'` to replace them",
+	return fmt.Sprintf("Run `kubectl -n %s patch kcp %s --type=merge -p '%s'`",
 		controlPlane.GetNamespace(), controlPlane.GetName(), fmt.Sprintf(patch, before.UTC().Format(time.RFC3339)))
 }

@@ -1,10 +1,13 @@
 package dns
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 func TestRenewalCountsFromWhenItIsNoticed(t *testing.T) {
@@ -25,6 +28,24 @@ func TestRenewalCountsFromWhenItIsNoticed(t *testing.T) {
 		issued = issuedCertificate(issued, step.status, step.now)
 		if !issued.IssueTime.Equal(&step.want) {
 			t.Errorf("on %s, got the issue time %s, want %s", step.now, issued.IssueTime, step.want)
+		}
+	}
+}
+
+func TestRenewalMessageHasTheWholeCommand(t *testing.T) {
+	for name, c := range map[string]struct{ namespace, controlPlane, want string }{
+		"usual names": {"default", "my-cluster-control-plane", "my-cluster-control-plane-ccccc"},
+		"long names":  {"team-payments-production", "payments-prod-eu-central-1-blue-control-plane", "outdatedMachines"},
+	} {
+		controlPlane := &unstructured.Unstructured{}
+		controlPlane.SetKind("KubeadmControlPlane")
+		controlPlane.SetNamespace(c.namespace)
+		controlPlane.SetName(c.controlPlane)
+		machines := []string{c.controlPlane + "-aaaaa", c.controlPlane + "-bbbbb", c.controlPlane + "-ccccc"}
+
+		message := outdatedMessage(machines, rolloutAdvice(controlPlane, time.Now()))
+		if len(message) >= conditions.MaxMessage || !strings.Contains(message, c.want) {
+			t.Errorf("%s: got %d bytes in %q, want it to fit a condition and to contain %q", name, len(message), message, c.want)
 		}
 	}
 }

@@ -80,6 +80,12 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 		p.moved.Delete(req.Name)
 		p.backoff.Forget(req.Name)
 		return reconcile.Result{}, nil
+	case record == nil && zone.DeletionTimestamp != nil: // New names would block the deletion forever.
+		for _, c := range claims {
+			p.events.Event(c.object, corev1.EventTypeWarning, v1alpha1.ReasonDNSNameNotAllowed,
+				fmt.Sprintf("%s is not published because DNSZone %s is being deleted.", c.Host, zone.Name))
+		}
+		return reconcile.Result{}, nil
 	case record == nil:
 		record = &v1alpha1.DNSRecord{ObjectMeta: metav1.ObjectMeta{Name: req.Name, Finalizers: []string{v1alpha1.FinalizerDNSRecord}}, Spec: *desired}
 		if err = client.IgnoreAlreadyExists(p.m.Client.Create(ctx, record)); apierrors.IsForbidden(err) {

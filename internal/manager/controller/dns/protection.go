@@ -61,7 +61,7 @@ func (p *zoneProtector) Reconcile(ctx context.Context, req reconcile.Request) (r
 	slices.Sort(hosts)
 	next := zone.DeepCopy()
 	kube.SetDeletionBlocked(&next.Status.Conditions, zone.Generation, fmt.Sprintf(
-		"Deletion is blocked because this zone still publishes %s. Delete the objects that use these names. "+
+		"Deletion is blocked because this zone still publishes %s. Delete the objects that use these names, or empty spec.allow. "+
 			"To leave the records on the DNS server, remove the finalizer %s.", diagnostic.List(hosts, 3), v1alpha1.FinalizerInUse))
 	if _, err := kube.PatchStatusWithLock(ctx, p.client, zone, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("DNSZone %s: %w", zone.Name, err)
