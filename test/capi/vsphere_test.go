@@ -151,10 +151,8 @@ func createBehindNLB(l *lab, vCenter *vCenterSimulator) {
 	r.patches = `patches:
 - target: {group: cluster.x-k8s.io, kind: Cluster}
   patch: |
-    kind: Cluster
-    metadata:
-      name: any
-      annotations: {loadbalancer.cluster.x-k8s.io/class: null, loadbalancer.cluster.x-k8s.io/name: my-cluster-api}`
+    - {op: remove, path: /metadata/annotations/loadbalancer.cluster.x-k8s.io~1class}
+    - {op: add, path: /metadata/annotations/loadbalancer.cluster.x-k8s.io~1name, value: my-cluster-api}`
 	l.applyRecipe(resolvingCloud{vCenter}, "nlb", r)
 	example := l.write("nlb.yaml", aws.createNetwork().Replace(l.read("providers/aws/examples/vsphere.yaml")))
 	l.sh("kubectl apply -f " + example)

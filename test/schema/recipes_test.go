@@ -20,7 +20,11 @@ func TestRecipesBuild(t *testing.T) {
 	const template = `
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
-metadata: {name: my-cluster}
+metadata:
+  name: my-cluster
+  annotations: {loadbalancer.cluster.x-k8s.io/class: control-planes}
+spec:
+  controlPlaneRef: {kind: KubeadmControlPlane}
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta2
 kind: Metal3Cluster
@@ -39,6 +43,10 @@ spec:
 			host, _, err := unstructured.NestedString(cluster.Object, "spec", "controlPlaneEndpoint", "host")
 			kubetest.Must(t, err)
 
+			// Kustomize turns null into a string if it is the value of an annotation.
+			if class := cluster.GetAnnotations()["loadbalancer.cluster.x-k8s.io/class"]; class == "null" {
+				t.Errorf("the Cluster's class is %q", class)
+			}
 			copied := host == "192.0.2.1"
 			if copied != (recipe.Name() == "metal3") {
 				t.Errorf("the Cluster's host is %q", host)

@@ -5,14 +5,13 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [loadbalancer.yaml]
 patches:
+# The first operation stops the build for a ClusterClass or another control plane provider, whose Machines
+# would get no certificate from the second patch.
 - target: {group: cluster.x-k8s.io, kind: Cluster}
   patch: |
-    kind: Cluster
-    metadata:
-      name: any
-      annotations:
-        loadbalancer.cluster.x-k8s.io/class: null
-        loadbalancer.cluster.x-k8s.io/name: my-cluster-api
+    - {op: test, path: /spec/controlPlaneRef/kind, value: KubeadmControlPlane}
+    - {op: remove, path: /metadata/annotations/loadbalancer.cluster.x-k8s.io~1class}
+    - {op: add, path: /metadata/annotations/loadbalancer.cluster.x-k8s.io~1name, value: my-cluster-api}
 # Cluster API creates the first Machine's bootstrap data only when the Secret exists. This patch replaces
 # the template's own files and API server arguments, so add any of those here.
 - target: {kind: KubeadmControlPlane}
