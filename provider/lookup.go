@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	capicontract "fairlead.dev/fairlead/internal/kube/capi/contract"
+	"fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/provider/contract"
@@ -18,7 +19,7 @@ import (
 )
 
 // defaultPort is the default port of a control plane load balancer.
-const defaultPort = capicontract.DefaultAPIServerPort
+const defaultPort = endpoint.DefaultPort
 
 var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 

@@ -71,6 +71,9 @@ const (
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
 	// AnnotationTakenOver is "true" on the LoadBalancer of a Service that is served because of LabelTakeOver.
 	AnnotationTakenOver = "fairlead.dev/taken-over"
+	// AnnotationAwaitsPublication is "true" on the hub's copy of a management cluster's LoadBalancer while its
+	// Cluster has no endpoint. The manager can then replace an address that another host has.
+	AnnotationAwaitsPublication = "fairlead.dev/awaits-publication"
 	// AnnotationForwardingRequest on the LoadBalancer of a Service identifies the settings for which the
 	// agent chose spec.forwarding. The agent chooses again only if they change.
 	AnnotationForwardingRequest = "fairlead.dev/forwarding-request"

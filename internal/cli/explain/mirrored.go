@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -40,6 +41,10 @@ func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []output.Stage {
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
 		} {
 			out = append(out, conditionStage(l, r.name, r.kind, "the hub reports success", "the hub has not reported status for this generation yet"))
+		}
+		degraded := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
+		if degraded != nil && degraded.Status == metav1.ConditionTrue && clusterv1.IsTrafficFailure(degraded.Reason) {
+			out = append(out, trafficFailureStage(degraded))
 		}
 	}
 	out = append(out, machinesStages(l)...)

@@ -46,21 +46,27 @@ func withTrafficFailure(targets output.Stage, l *clusterv1.LoadBalancer) []outpu
 		return []output.Stage{targets}
 	}
 
-	r := output.Stage{Name: "traffic", State: output.Broken, Reason: c.Reason, Since: &c.LastTransitionTime}
+	r := trafficFailureStage(c)
 	if c.Reason == clusterv1.ReasonConnectionsFailing {
-		r.State, r.Message = output.Warning, c.Message
+		r.State, r.Message, r.Fix = output.Warning, c.Message, ""
 		return []output.Stage{targets, r}
 	}
 	if !clusterv1.IsTrafficFailure(c.Reason) {
 		return []output.Stage{targets}
 	}
 
-	r.Message, r.Fix, _ = strings.Cut(c.Message, ". ") // The first sentence is the cause.
 	if targets.State == output.Broken {
 		r.Name, r.Evidence = targets.Name, targets.Evidence
 		return []output.Stage{r}
 	}
 	return []output.Stage{targets, r}
+}
+
+// trafficFailureStage describes a Degraded condition which says that connections fail.
+func trafficFailureStage(c *metav1.Condition) output.Stage {
+	r := output.Stage{Name: "traffic", State: output.Broken, Reason: c.Reason, Since: &c.LastTransitionTime}
+	r.Message, r.Fix, _ = strings.Cut(c.Message, ". ") // The first sentence is the cause.
+	return r
 }
 
 // Connect connects from this host to each address and TCP port of a Service, and adds the results

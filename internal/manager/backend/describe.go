@@ -183,6 +183,9 @@ func degraded(req *Request, b Status) (reason, message string) {
 	switch failure := trafficFailure(req, b); {
 	case unreachable >= 0 && !translate.ForService(req.LoadBalancer): // Nothing may hide this before a Cluster gets its endpoint.
 		p := b.Ignored[unreachable]
+		if b.AddressProblem != nil { // The user has already asked for another address, and needs to know why that failed.
+			return p.Reason, p.Message + ". " + b.AddressProblem.Message
+		}
 		return p.Reason, p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)

@@ -1,9 +1,8 @@
 package translate
 
 import (
-	"slices"
-
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -37,12 +36,20 @@ func AddressFailure(l *clusterv1.LoadBalancer) string {
 	return c.Message
 }
 
-// AwaitsPublication reports whether Fairlead created l for a Cluster that does not have its endpoint yet.
-// Nothing refers to the address of such a LoadBalancer, so the address can still be replaced.
+// AwaitsPublication reports whether l is to provide the endpoint of a Cluster that has none yet, and requests
+// no address. Nothing refers to the address of such a LoadBalancer, so the address can still be replaced.
 func AwaitsPublication(l *clusterv1.LoadBalancer) bool {
-	isCluster := func(owner metav1.OwnerReference) bool {
-		return owner.Kind == "Cluster" && owner.Name == l.Spec.ClusterName
+	if len(l.Spec.Addresses) > 0 {
+		return false
 	}
-	return l.Spec.Role == clusterv1.RoleControlPlane && l.Spec.Endpoint == nil && len(l.Spec.Addresses) == 0 &&
-		slices.ContainsFunc(l.OwnerReferences, isCluster)
+	if l.Annotations[v1alpha1.AnnotationAwaitsPublication] == "true" {
+		return true
+	}
+	if l.Spec.Role != clusterv1.RoleControlPlane || l.Spec.ClusterName == "" || l.Spec.Endpoint != nil {
+		return false
+	}
+
+	// A Cluster's other LoadBalancers never get a spec.endpoint, and one that serves it as an alternate needs none.
+	isUndecided := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) == nil
+	return isUndecided || EndpointPublishFailure(l) != nil
 }

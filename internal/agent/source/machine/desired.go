@@ -33,8 +33,13 @@ type Desired struct {
 func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	key := Key(l)
 	s := l.Spec.DeepCopy()
+	annotations := map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key), v1alpha1.AnnotationOriginUID: string(l.UID)}
+	if translate.AwaitsPublication(l) {
+		annotations[v1alpha1.AnnotationAwaitsPublication] = "true"
+	}
+
 	return Desired{
-		Annotations: map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key), v1alpha1.AnnotationOriginUID: string(l.UID)},
+		Annotations: annotations,
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
 			TargetKind: &clusterv1.KindReference{APIGroup: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"},

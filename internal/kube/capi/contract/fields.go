@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,9 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
-
-// DefaultAPIServerPort is the API server port of a Cluster that does not specify one.
-const DefaultAPIServerPort = 6443
 
 // IsMoving reports whether clusterctl is moving the object to another management cluster.
 func IsMoving(o metav1.Object) bool {
@@ -104,9 +102,9 @@ func SetEndpoint(o *unstructured.Unstructured, e endpoint.HostPort) error {
 	return unstructured.SetNestedMap(o.Object, map[string]any{"host": e.Host, "port": int64(e.Port)}, "spec", "controlPlaneEndpoint")
 }
 
-// EndpointPort returns the port for the load balancer of a Cluster that has no endpoint yet.
-// Infrastructure providers read it from spec.clusterNetwork.apiServerPort. Although Cluster API describes
-// that field as the port that API servers bind, the control plane providers ignore it: see BindPort.
+// EndpointPort returns the port for the load balancer of a Cluster that has no endpoint yet, or 0 if the
+// Cluster names none. Infrastructure providers read it from spec.clusterNetwork.apiServerPort. Although Cluster API
+// describes that field as the port that API servers bind, the control plane providers ignore it: see BindPort.
 func EndpointPort(cluster *unstructured.Unstructured) int32 {
 	return portAt(cluster, "spec.clusterNetwork.apiServerPort")
 }
@@ -115,17 +113,17 @@ func EndpointPort(cluster *unstructured.Unstructured) int32 {
 // may be nil.
 func BindPort(controlPlane *unstructured.Unstructured) int32 {
 	if controlPlane == nil {
-		return DefaultAPIServerPort
+		return endpoint.DefaultPort
 	}
 	switch controlPlane.GetKind() {
 	case "KubeadmControlPlane":
-		return portAt(controlPlane, "spec.kubeadmConfigSpec.initConfiguration.localAPIEndpoint.bindPort")
+		return bindPortAt(controlPlane, "spec.kubeadmConfigSpec.initConfiguration.localAPIEndpoint.bindPort")
 	case "KThreesControlPlane":
-		return portAt(controlPlane, "spec.kthreesConfigSpec.serverConfig.httpsListenPort")
+		return bindPortAt(controlPlane, "spec.kthreesConfigSpec.serverConfig.httpsListenPort")
 	case "K0sControlPlane":
-		return portAt(controlPlane, "spec.k0sConfigSpec.k0s.spec.api.port")
+		return bindPortAt(controlPlane, "spec.k0sConfigSpec.k0s.spec.api.port")
 	}
-	return DefaultAPIServerPort
+	return endpoint.DefaultPort
 }
 
 // JoinBindPort is like BindPort for the Machines after the first. Only kubeadm configures them separately.
@@ -133,18 +131,28 @@ func JoinBindPort(controlPlane *unstructured.Unstructured) int32 {
 	if controlPlane == nil || controlPlane.GetKind() != "KubeadmControlPlane" {
 		return BindPort(controlPlane)
 	}
-	return portAt(controlPlane, "spec.kubeadmConfigSpec.joinConfiguration.controlPlane.localAPIEndpoint.bindPort")
+	return bindPortAt(controlPlane, "spec.kubeadmConfigSpec.joinConfiguration.controlPlane.localAPIEndpoint.bindPort")
 }
 
-// portAt returns the port in a field, which is a number or a string. It returns DefaultAPIServerPort
-// if the field is not set or is invalid.
+func bindPortAt(o *unstructured.Unstructured, path string) int32 {
+	return cmp.Or(portAt(o, path), endpoint.DefaultPort)
+}
+
+// portAt returns the port in a field, which is a number or a string. It returns 0 if the field is not
+// set or is invalid.
 func portAt(o *unstructured.Unstructured, path string) int32 {
 	value, _, _ := unstructured.NestedFieldNoCopy(o.Object, strings.Split(path, ".")...)
 	port, err := strconv.ParseUint(fmt.Sprint(value), 10, 16)
-	if err != nil || port == 0 {
-		return DefaultAPIServerPort
+	if err != nil {
+		return 0
 	}
 	return int32(port)
+}
+
+// ControlPlaneInitialized reports whether a Cluster's first API server has started.
+func ControlPlaneInitialized(cluster *unstructured.Unstructured) bool {
+	return isTrue(cluster, "status", "initialization", "controlPlaneInitialized") || // v1beta2
+		isTrue(cluster, "status", "controlPlaneReady") // v1beta1
 }
 
 // InfrastructureProvisioned reports whether a Cluster's infrastructure is ready. It is true for a

@@ -35,14 +35,29 @@ func TestOnlyAutomaticAddressesOfTenantObjectsCanMove(t *testing.T) {
 
 func TestControlPlaneAddressCanMoveUntilItIsPublished(t *testing.T) {
 	address := netip.MustParseAddr("192.0.2.1")
-	l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, ClusterName: "prod"}}
-	l.OwnerReferences = []metav1.OwnerReference{{Kind: "Cluster", Name: "prod"}}
-	if !canMove(l, address) {
-		t.Error("the address of an unpublished endpoint cannot be replaced")
-	}
-
-	l.Spec.Endpoint = &clusterv1.Endpoint{Host: address.String(), Port: 6443}
-	if canMove(l, address) {
-		t.Error("the address of a published endpoint can be replaced")
+	for name, c := range map[string]struct {
+		change func(*clusterv1.LoadBalancer)
+		want   bool
+	}{
+		"unpublished": {func(*clusterv1.LoadBalancer) {}, true},
+		"published": {func(l *clusterv1.LoadBalancer) {
+			l.Spec.Endpoint = &clusterv1.Endpoint{Host: address.String(), Port: 6443}
+		}, false},
+		"requested": {func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{address.String()} }, false},
+		"not the Cluster's endpoint": {func(l *clusterv1.LoadBalancer) {
+			l.Status.Conditions = []metav1.Condition{
+				{Type: clusterv1.ConditionEndpointPublished, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonNotPrimary},
+			}
+		}, false},
+		"copied from a management cluster": {func(l *clusterv1.LoadBalancer) {
+			l.Spec = clusterv1.LoadBalancerSpec{}
+			l.Annotations = map[string]string{v1alpha1.AnnotationAwaitsPublication: "true"}
+		}, true},
+	} {
+		l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, ClusterName: "prod"}}
+		c.change(l)
+		if got := canMove(l, address); got != c.want {
+			t.Errorf("%s: the address can move: %t, want %t", name, got, c.want)
+		}
 	}
 }

@@ -1,11 +1,15 @@
 package endpoint
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 )
+
+// DefaultPort is the default port of API servers and of their endpoint.
+const DefaultPort = 6443
 
 // provenance says who chose the endpoint of an InfraCluster or control plane object.
 type provenance int
@@ -66,7 +70,7 @@ func (h HostPort) IsIP() bool {
 }
 
 // Requested returns the endpoint that a new LoadBalancer must serve, or the zero value if it may get
-// any address. That is the Cluster's endpoint, or else one that a user set on the InfraCluster. An
+// any address. That is the Cluster's endpoint, or else one that a user set on another object. An
 // endpoint that a provider created for its own load balancer is not requested.
 func (f *Input) Requested() HostPort {
 	if f.Cluster.IsComplete() {
@@ -76,10 +80,29 @@ func (f *Input) Requested() HostPort {
 		return f.Cluster
 	}
 
-	if i := f.InfraCluster; i.provenance() == chosenByUser && i.Endpoint.IsComplete() {
-		return i.Endpoint
+	specified, _ := f.specified()
+	return specified
+}
+
+// specified returns the endpoint that a user set on the InfraCluster or in the kubeadm configuration, and
+// describes that place. It returns the zero value if there is none.
+func (f *Input) specified() (h HostPort, where string) {
+	if i := f.InfraCluster; i.provenance() == chosenByUser && i.Endpoint.Host != "" {
+		return HostPort{Host: i.Endpoint.Host, Port: cmp.Or(i.Endpoint.Port, f.Port())}, i.Kind + " " + i.Name
 	}
-	return HostPort{}
+	if f.Kubeadm.IsComplete() {
+		return f.Kubeadm, "the clusterConfiguration of the control plane object"
+	}
+	return HostPort{}, ""
+}
+
+// Port returns the port for an endpoint whose host is not specified. Some templates set only the port
+// of the InfraCluster's endpoint.
+func (f *Input) Port() int32 {
+	if i := f.InfraCluster; i.provenance() == chosenByUser {
+		return cmp.Or(f.ClusterPort, i.Endpoint.Port, DefaultPort)
+	}
+	return cmp.Or(f.ClusterPort, DefaultPort)
 }
 
 // bypass returns a problem if the Cluster got its endpoint g from a provider's object, and g does not

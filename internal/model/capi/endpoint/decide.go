@@ -148,6 +148,7 @@ func (f *Input) primary(p *Plan) *ClusterEndpoint {
 // yet.
 func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	gen, l := f.generated(), f.LoadBalancer
+	specified, where := f.specified()
 	if primary != nil && primary.ServiceProblem != nil {
 		p.Problems = append(p.Problems, *primary.ServiceProblem)
 		p.WaitReason = fmt.Sprintf("waiting for the Service referenced by ClusterEndpoint %s to provide the Cluster's API server host and port", primary.Name)
@@ -172,26 +173,20 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 		p.WaitReason = fmt.Sprintf("LoadBalancer %s is not programmed yet", l.Name)
 	case l.UnusableReason != "":
 		p.WaitReason = fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", l.Name, l.UnusableReason)
-	case f.competesWithInfraCluster():
-		p.WaitReason = fmt.Sprintf("%s %s specifies the endpoint %s, which Cluster API copies to the Cluster: "+
-			"request that address in the spec.addresses of LoadBalancer %s", f.InfraCluster.Kind, f.InfraCluster.Name, f.InfraCluster.Endpoint, l.Name)
+	case l.Spec.IsEmpty() && specified.IsComplete() && !specified.Equivalent(l.Allocated):
+		// Cluster API or the Machines would use that endpoint instead of the allocated address.
+		p.WaitReason = fmt.Sprintf("%s specifies the endpoint %q: remove it, or serve it with the spec.addresses and spec.ports "+
+			"of LoadBalancer %s", where, specified, l.Name)
 	case l.WaitsForDNS:
 		p.WaitReason = fmt.Sprintf("%s does not resolve to LoadBalancer %s yet; see its DNSResolvable condition", l.Spec.Host, l.Name)
 	case l.UnverifiedReason != "":
-		p.WaitReason = fmt.Sprintf("cannot verify that LoadBalancer %s is programmed: %s", l.Name, l.UnverifiedReason)
+		p.WaitReason = fmt.Sprintf("the address of LoadBalancer %s is not final yet: %s", l.Name, l.UnverifiedReason)
 	case l.Spec.IsComplete():
 		return l.Spec
 	case l.Spec.IsEmpty():
 		return l.Allocated
 	}
 	return HostPort{}
-}
-
-// competesWithInfraCluster reports whether a user has set an endpoint on the InfraCluster, and the
-// LoadBalancer has only an allocated address that differs. Publishing that would race with Cluster API.
-func (f *Input) competesWithInfraCluster() bool {
-	i, l := f.InfraCluster, f.LoadBalancer
-	return i.provenance() == chosenByUser && i.Endpoint.IsComplete() && l.Spec.IsEmpty() && !i.Endpoint.Equivalent(l.Allocated)
 }
 
 // publish plans to write the desired endpoint to the Cluster, unless it conflicts with an endpoint

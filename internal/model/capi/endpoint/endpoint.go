@@ -147,6 +147,11 @@ type Input struct {
 	Accepted HostPort
 	// ControlPlane is the spec.controlPlaneEndpoint of the control plane object, if it has one.
 	ControlPlane HostPort
+	// Kubeadm is the clusterConfiguration.controlPlaneEndpoint of the control plane object, if it has one.
+	// The Machines use it instead of the Cluster's.
+	Kubeadm HostPort
+	// ClusterPort is the Cluster's spec.clusterNetwork.apiServerPort, or 0.
+	ClusterPort int32
 	// InfraCluster is nil if the Cluster has none.
 	InfraCluster *InfraCluster
 	// LoadBalancer is nil if the Cluster has none.

@@ -64,6 +64,11 @@ func unusedEndpointCause(c *unstructured.Unstructured, infra, control contract.R
 		return fmt.Sprintf("the Machines do not use the Cluster's endpoint %s, because %s specifies %s: "+
 			"remove its clusterConfiguration.controlPlaneEndpoint", current, control, other)
 	}
+	// Once the cluster runs, nothing can be done about the port.
+	if port := contract.EndpointPort(c); port != 0 && port != current.Port && !contract.ControlPlaneInitialized(c) {
+		return fmt.Sprintf("the Cluster's endpoint %s does not have its spec.clusterNetwork.apiServerPort %d: "+
+			"to use that port, recreate the Cluster, and list the port in the spec.ports of its LoadBalancer", current, port)
+	}
 	return ""
 }
 
@@ -80,7 +85,7 @@ func bindPortCause(control contract.Reference, l *clusterv1.LoadBalancer) string
 			"set the same bindPort in its initConfiguration and joinConfiguration", control, first, later)
 	}
 	// Other kinds may configure the port in a field that Fairlead does not know.
-	isKnown := control.Kind.Kind == "KubeadmControlPlane" || first != contract.DefaultAPIServerPort
+	isKnown := control.Kind.Kind == "KubeadmControlPlane" || first != rules.DefaultPort
 	forwards := func(p clusterv1.Port) bool { return cmp.Or(p.TargetPort, p.Port) == first }
 	if !isKnown || slices.ContainsFunc(translate.Ports(l), forwards) {
 		return ""
@@ -99,7 +104,7 @@ func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *l
 		if cause := servingFailure(f.primary); cause != "" && !loadBalancerInput(f.primary).Programmed {
 			return fmt.Sprintf("LoadBalancer %s cannot serve the control plane: %s", f.primary.Name, cause)
 		}
-		if cause := translate.AddressFailure(f.primary); cause != "" && !contract.Endpoint(c).IsComplete() {
+		if cause := translate.AddressFailure(f.primary); cause != "" && !contract.ControlPlaneInitialized(c) {
 			return fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", f.primary.Name, cause)
 		}
 		for _, problem := range plan.Problems {
@@ -140,7 +145,7 @@ func missingPortCause(c *unstructured.Unstructured, control contract.Reference, 
 
 	var missing []string
 	for _, port := range ports {
-		if !hasTCPPort(l, port) {
+		if !hasTCPPort(translate.Ports(l), port) {
 			missing = append(missing, fmt.Sprint(port))
 		}
 	}

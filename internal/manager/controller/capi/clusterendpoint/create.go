@@ -1,6 +1,7 @@
 package clusterendpoint
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -12,7 +13,6 @@ import (
 	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/targetstate"
-	"fairlead.dev/fairlead/internal/model/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -53,7 +53,8 @@ func (r *Reconciler) ensureLoadBalancer(
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
-			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's class annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
+			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's class annotation requests %s. "+
+				"Correct the annotation. To change the class instead, delete the LoadBalancer, which interrupts the control plane.", l.Name, l.Spec.ClassName, class))
 		}
 		return nil
 	}
@@ -62,13 +63,14 @@ func (r *Reconciler) ensureLoadBalancer(
 		return nil
 	}
 
-	ports, err := additionalPorts(c, control)
+	requested := facts.Requested()
+	ports, err := desiredPorts(c, control, cmp.Or(requested.Port, facts.Port()))
 	if err != nil {
 		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(err.Error()))
 		return nil
 	}
 
-	l := desiredLoadBalancer(c, control, named, class, facts.Requested(), ports)
+	l := desiredLoadBalancer(c, named, class, requested, ports)
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
@@ -122,9 +124,8 @@ func additionalPorts(c *unstructured.Unstructured, control contract.Reference) (
 // desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the requested
 // endpoint has an IP address, the LoadBalancer requests it, because clients use no other.
 func desiredLoadBalancer(
-	c *unstructured.Unstructured, control contract.Reference, name, class string, requested rules.HostPort, additional []int32,
+	c *unstructured.Unstructured, name, class string, requested rules.HostPort, ports []clusterv1.Port,
 ) *clusterv1.LoadBalancer {
-	apiServer := clusterv1.Port{Protocol: clusterv1.ProtocolTCP, Port: contract.EndpointPort(c), TargetPort: contract.BindPort(control.Object)}
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.GetNamespace(), Name: name,
@@ -133,30 +134,68 @@ func desiredLoadBalancer(
 		},
 		Spec: clusterv1.LoadBalancerSpec{
 			Role: clusterv1.RoleControlPlane, ClusterName: c.GetName(), ClassName: class,
-			Ports: []clusterv1.Port{apiServer},
+			Ports: ports,
 		},
 	}
 
 	if requested.IsComplete() {
 		l.Spec.Endpoint = &clusterv1.Endpoint{Host: requested.Host, Port: requested.Port}
-		l.Spec.Ports[0].Port = requested.Port
 		if a, err := netip.ParseAddr(requested.Host); err == nil {
 			l.Spec.Addresses = []string{a.Unmap().String()}
-		}
-	}
-
-	for _, number := range additional {
-		if !hasTCPPort(l, number) {
-			l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Protocol: clusterv1.ProtocolTCP, Port: number, TargetPort: number})
 		}
 	}
 	return l
 }
 
-func hasTCPPort(l *clusterv1.LoadBalancer, number int32) bool {
-	return slices.ContainsFunc(translate.Ports(l), func(p clusterv1.Port) bool {
+// desiredPorts returns the ports for a Cluster's control plane, starting with that of its endpoint.
+func desiredPorts(c *unstructured.Unstructured, control contract.Reference, endpointPort int32) ([]clusterv1.Port, error) {
+	additional, err := additionalPorts(c, control)
+	if err != nil {
+		return nil, err
+	}
+
+	ports := []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: endpointPort, TargetPort: contract.BindPort(control.Object)}}
+	for _, number := range additional {
+		if !hasTCPPort(ports, number) {
+			ports = append(ports, clusterv1.Port{Protocol: clusterv1.ProtocolTCP, Port: number, TargetPort: number})
+		}
+	}
+	return ports, nil
+}
+
+func hasTCPPort(ports []clusterv1.Port, number int32) bool {
+	return slices.ContainsFunc(ports, func(p clusterv1.Port) bool {
 		return p.Port == number && (p.Protocol == clusterv1.ProtocolTCP || p.Protocol == "")
 	})
+}
+
+// defaultPorts writes the ports that a Cluster needs to its LoadBalancer, if a user created that without ports
+// and the API's default does not fit. It updates f and facts, so that the old port is not published.
+func (r *Reconciler) defaultPorts(
+	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
+) error {
+	l := f.primary
+	if l == nil || len(l.Spec.Ports) > 0 || facts.Missing != "" {
+		return nil
+	}
+
+	// The API's default follows the endpoint as soon as there is one.
+	knownPort := cmp.Or(facts.LoadBalancer.Spec.Port, facts.Cluster.Port)
+	ports, err := desiredPorts(c, control, cmp.Or(knownPort, facts.Requested().Port, facts.Port()))
+	if err != nil {
+		return nil //nolint:nilerr // reportBlocked reports the invalid annotation.
+	}
+	if len(ports) == 1 && ports[0].Port == cmp.Or(knownPort, rules.DefaultPort) && ports[0].TargetPort == rules.DefaultPort {
+		return nil
+	}
+
+	patch := client.MergeFromWithOptions(l.DeepCopy(), client.MergeFromWithOptimisticLock{})
+	l.Spec.Ports = ports
+	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); err != nil {
+		return fmt.Errorf("writing the ports of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	facts.LoadBalancer = f.primaryInput()
+	return nil
 }
 
 // recordEvent emits an event on a Cluster, unless the Cluster's previous event with that reason had

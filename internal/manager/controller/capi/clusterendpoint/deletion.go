@@ -12,6 +12,7 @@ import (
 	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/translate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -83,13 +84,17 @@ func (r *Reconciler) providerKind(ctx context.Context, l *clusterv1.LoadBalancer
 
 // releaseLoadBalancer deletes l unless something else than Cluster c depends on it.
 func (r *Reconciler) releaseLoadBalancer(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) error {
-	if other := r.otherUse(c, l); other != "" {
+	other, err := r.otherUse(ctx, c, l)
+	if err != nil {
+		return err
+	}
+	if other != "" {
 		r.recordEvent(c, "Warning", EventDeletionBlocked, fmt.Sprintf(
 			"LoadBalancer %s is kept because %s. If it is in the Cluster's network, the deletion cannot finish until you delete it.", l.Name, other))
 		return nil
 	}
 
-	err := r.Client.Delete(ctx, l, client.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion})
+	err = r.Client.Delete(ctx, l, client.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion})
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -97,18 +102,70 @@ func (r *Reconciler) releaseLoadBalancer(ctx context.Context, c *unstructured.Un
 	return nil
 }
 
-// otherUse returns a clause that says what l serves besides the Machines of Cluster c, or "".
-func (r *Reconciler) otherUse(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) string {
-	if !translate.TargetsMachines(l) { // A LoadBalancer selects the Machines of only one Cluster.
-		return "its targets are not the Cluster's Machines"
+// otherUse returns a clause that says what l serves besides the Machines of Cluster c, or "". It reads from
+// the API server, because a deletion cannot be undone.
+func (r *Reconciler) otherUse(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) (string, error) {
+	if !translate.TargetsMachines(l) {
+		return "its targets are not the Cluster's Machines", nil
+	}
+	if targetstate.ClusterName(l) == c.GetName() {
+		return "", nil // It selects only that Cluster's Machines, and no other Cluster can get its endpoint.
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for cluster := range r.clustersByLB[client.ObjectKeyFromObject(l)] {
-		if cluster != c.GetName() {
-			return "another Cluster refers to it"
+	// Only the Cluster's annotation links the two, and anyone who can create a Cluster can set that.
+	if l.Spec.Role == clusterv1.RoleWorkload {
+		return "it is not a control plane load balancer", nil
+	}
+	other, err := r.otherClusterThatNames(ctx, c, l.Name)
+	if err != nil || other != "" {
+		return "Cluster " + other + " refers to it", err
+	}
+	other, err = r.firstSelectedMachine(ctx, c, l)
+	if err != nil || other != "" {
+		return "it selects Machine " + other, err
+	}
+	return "", nil
+}
+
+// otherClusterThatNames returns a Cluster besides c whose annotations select the named LoadBalancer, or "".
+func (r *Reconciler) otherClusterThatNames(ctx context.Context, c *unstructured.Unstructured, loadBalancer string) (string, error) {
+	clusters := &unstructured.UnstructuredList{}
+	clusters.SetGroupVersionKind(c.GroupVersionKind().GroupVersion().WithKind("ClusterList"))
+	if err := r.Reader.List(ctx, clusters, client.InNamespace(c.GetNamespace())); err != nil {
+		return "", fmt.Errorf("listing the Clusters of namespace %s: %w", c.GetNamespace(), err)
+	}
+
+	for i := range clusters.Items {
+		other := &clusters.Items[i]
+		if other.GetName() == c.GetName() {
+			continue
+		}
+		control, err := contract.Resolve(ctx, r.Reader, r.Mapper, other, "controlPlaneRef")
+		if err != nil {
+			return "", err
+		}
+		if targetstate.ControlPlaneLoadBalancerName(other.GetName(), other.GetAnnotations(), control.Annotations()) == loadBalancer {
+			return other.GetName(), nil
 		}
 	}
-	return ""
+	return "", nil
+}
+
+// firstSelectedMachine returns a Machine that l selects, or "". Those of Cluster c are gone by now.
+func (r *Reconciler) firstSelectedMachine(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) (string, error) {
+	selector, err := targetstate.Selector(l)
+	if err != nil {
+		return "", nil //nolint:nilerr // An invalid selector selects nothing.
+	}
+
+	machines := &metav1.PartialObjectMetadataList{}
+	machines.SetGroupVersionKind(c.GroupVersionKind().GroupVersion().WithKind("MachineList"))
+	err = r.Reader.List(ctx, machines, client.InNamespace(l.Namespace), client.MatchingLabelsSelector{Selector: selector}, client.Limit(1))
+	if err != nil {
+		return "", fmt.Errorf("listing the Machines of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	if len(machines.Items) == 0 {
+		return "", nil
+	}
+	return machines.Items[0].Name, nil
 }

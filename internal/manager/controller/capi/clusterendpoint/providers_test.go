@@ -186,6 +186,14 @@ func TestBlockedClusterIsToldTheFix(t *testing.T) {
 			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, duplicate)},
 			"False/Pending", "Another host answers",
 		},
+		"duplicate of a requested address": {
+			[]client.Object{clusterWith("192.0.2.7", 6443, withLBName), newLoadBalancer(lbName, programmed, duplicate)},
+			"False/Pending", "Another host answers",
+		},
+		"unused apiServerPort": {
+			[]client.Object{clusterWith("", 0, withLBName, withAPIServerPort), newLoadBalancer(lbName, programmed)},
+			"True/Published", "does not have its spec.clusterNetwork.apiServerPort 443",
+		},
 		"wrong target port": {
 			[]client.Object{clusterWith("", 0, withLBName, kubeadm), kubeadmBinding(7443, 7443), newLoadBalancer(lbName, programmed)},
 			"True/Published", "listen on port 7443",
@@ -264,6 +272,11 @@ func TestEndpointIsPublishedOnlyWhenItIsFinal(t *testing.T) {
 			providerObject(infrastructure, "v1beta1", "VSphereCluster", "192.0.2.1"),
 			newLoadBalancer(lbName, programmed),
 		}},
+		"another address for kubeadm": {objects: []client.Object{
+			clusterWith("", 0, withLBName, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")),
+			kubeadmWithEndpoint("192.0.2.1:6443"),
+			newLoadBalancer(lbName, programmed),
+		}},
 		"announced by ARP": {
 			objects: []client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, announced)},
 			later:   "192.0.2.7",
@@ -324,6 +337,121 @@ func TestDeletedClusterReleasesItsNetwork(t *testing.T) {
 			err := hub.Get(t.Context(), client.ObjectKeyFromObject(c.loadBalancer), &clusterv1.LoadBalancer{})
 			if gone := apierrors.IsNotFound(err); gone != c.wantDeleted {
 				t.Errorf("the LoadBalancer is deleted: %t, want %t", gone, c.wantDeleted)
+			}
+		})
+	}
+}
+
+// Without spec.clusterName, only the Cluster's annotation links it to a LoadBalancer.
+func TestDeletedClusterKeepsLoadBalancerThatOthersUse(t *testing.T) {
+	deleted := func(o *unstructured.Unstructured) {
+		o.SetFinalizers([]string{"example.com/provider"})
+		o.SetDeletionTimestamp(new(metav1.Now()))
+	}
+	selectsMachines := func(l *clusterv1.LoadBalancer) {
+		l.Spec.ClassName, l.Spec.ClusterName = "", ""
+		l.Spec.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: infrastructure, Kind: "AWSNetworkLoadBalancer", Name: l.Name}
+		l.Spec.TargetKind = &clusterv1.KindReference{APIGroup: clusterv1.GroupVersion.Group, Kind: "Machine"}
+		l.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"pool": "api"}}
+	}
+	otherCluster := clusterWith("", 0, withLBName)
+	otherCluster.SetName("other")
+	otherMachine := clusterWith("", 0)
+	otherMachine.SetKind("Machine")
+	otherMachine.SetLabels(map[string]string{"pool": "api"})
+
+	for name, c := range map[string]struct {
+		objects     []client.Object
+		wantDeleted bool
+	}{
+		"unused":                   {[]client.Object{newLoadBalancer(lbName, selectsMachines)}, true},
+		"serves a workload":        {[]client.Object{newLoadBalancer(lbName, selectsMachines, role(clusterv1.RoleWorkload))}, false},
+		"selects another Machine":  {[]client.Object{newLoadBalancer(lbName, selectsMachines), otherMachine}, false},
+		"named by another Cluster": {[]client.Object{newLoadBalancer(lbName, selectsMachines), otherCluster}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := clusterWith("api.example.com", 6443, withLBName, refersTo("infrastructureRef", infrastructure, "AWSCluster"), deleted)
+			awsCluster := providerObject(infrastructure, "v1beta1", "AWSCluster", "", deleted)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, append(c.objects, cluster, awsCluster)...)
+			settle(t, r)
+
+			err := hub.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: lbName}, &clusterv1.LoadBalancer{})
+			if gone := apierrors.IsNotFound(err); gone != c.wantDeleted {
+				t.Errorf("the LoadBalancer is deleted: %t, want %t", gone, c.wantDeleted)
+			}
+		})
+	}
+}
+
+func TestOldClusterPollsLessOftenForMissingObject(t *testing.T) {
+	for age, want := range map[time.Duration]time.Duration{time.Second: referencePollInterval, time.Hour: namePollInterval} {
+		cluster := clusterWith("", 0, withLBName, refersTo("infrastructureRef", infrastructure, "VSphereCluster"))
+		cluster.SetCreationTimestamp(metav1.NewTime(time.Now().Add(-age)))
+		r, _ := newTestReconciler(t, interceptor.Funcs{}, cluster)
+		if got := settle(t, r).RequeueAfter; got != want {
+			t.Errorf("at the age of %s, RequeueAfter = %s, want %s", age, got, want)
+		}
+	}
+}
+
+func withAPIServerPort(c *unstructured.Unstructured) {
+	c.Object["spec"].(map[string]any)["clusterNetwork"] = map[string]any{"apiServerPort": int64(443)}
+}
+
+// kubeadmWithEndpoint returns a KubeadmControlPlane whose Machines use the given endpoint.
+func kubeadmWithEndpoint(endpoint string) *unstructured.Unstructured {
+	o := controlPlaneOf("KubeadmControlPlane")
+	o.Object["spec"] = map[string]any{"kubeadmConfigSpec": map[string]any{
+		"clusterConfiguration": map[string]any{"controlPlaneEndpoint": endpoint},
+	}}
+	return o
+}
+
+func vSphereClusterAt(host string, port int64) *unstructured.Unstructured {
+	o := providerObject(infrastructure, "v1beta1", "VSphereCluster", "")
+	o.Object["spec"] = map[string]any{"controlPlaneEndpoint": map[string]any{"host": host, "port": port}}
+	return o
+}
+
+func TestLoadBalancerFollowsTheManifests(t *testing.T) {
+	class := withAnnotation(clusterv1.ClassAnnotation, "edge")
+	kubeadm := refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")
+	onVSphere := refersTo("infrastructureRef", infrastructure, "VSphereCluster")
+	withoutPorts := func(l *clusterv1.LoadBalancer) { l.Spec.Ports, l.Spec.Role = nil, clusterv1.RoleControlPlane }
+
+	for name, c := range map[string]struct {
+		objects []client.Object
+		want    string // The ports and requested addresses.
+	}{
+		"kubeadm's endpoint": {
+			[]client.Object{clusterWith("", 0, class, kubeadm), kubeadmWithEndpoint("192.0.2.9:443")}, "[443→6443] [192.0.2.9]",
+		},
+		"only a host on the InfraCluster": {
+			[]client.Object{clusterWith("", 0, class, onVSphere), vSphereClusterAt("192.0.2.9", 0)}, "[6443→6443] [192.0.2.9]",
+		},
+		"only a port on the InfraCluster": {
+			[]client.Object{clusterWith("", 0, class, onVSphere), vSphereClusterAt("", 443)}, "[443→6443] []",
+		},
+		"a user's LoadBalancer without ports": {
+			[]client.Object{clusterWith("", 0, withLBName, withAPIServerPort, kubeadm), kubeadmBinding(7443, 7443), newLoadBalancer(lbName, withoutPorts)},
+			"[443→7443] []",
+		},
+		"the default ports fit": {[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, withoutPorts)}, "[] []"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
+			settle(t, r)
+			list := &clusterv1.LoadBalancerList{}
+			if err := hub.List(t.Context(), list); err != nil || len(list.Items) != 1 {
+				t.Fatalf("got %d LoadBalancers and error %v, want one", len(list.Items), err)
+			}
+
+			var ports []string
+			for _, p := range list.Items[0].Spec.Ports {
+				ports = append(ports, fmt.Sprintf("%d→%d", p.Port, p.TargetPort))
+			}
+			if got := fmt.Sprint(ports, list.Items[0].Spec.Addresses); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
 	}

@@ -258,9 +258,9 @@ func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalanc
 	return nil
 }
 
-// publishedCondition returns the EndpointPublished condition of l, given the Cluster's current
-// endpoint.
-func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current rules.HostPort, p rules.Plan) metav1.Condition {
+// publishedCondition returns the EndpointPublished condition of l, a LoadBalancer of the Cluster.
+func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured, p rules.Plan) metav1.Condition {
+	current := contract.Endpoint(cluster)
 	cond := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
 	}
@@ -290,6 +290,10 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
 		if current.IsIP() && awaitsRequestedAddress(l) {
 			return pending(fmt.Sprintf("the Cluster's endpoint is %s, but LoadBalancer %s has no address yet", current, l.Name))
+		}
+		// A running cluster may be moving from another load balancer, which still has the address.
+		if fact.UnusableReason != "" && !contract.ControlPlaneInitialized(cluster) {
+			return no(clusterv1.ReasonPending, fmt.Sprintf("the Cluster's endpoint %s is not usable: %s", current, fact.UnusableReason))
 		}
 		if isUnassignedIP(l, current.Host) {
 			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward its traffic there.", current, fact.Allocated.Host))

@@ -121,8 +121,15 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	facts := rules.Input{
-		PauseReason: endpointPauseReason(c), Missing: firstMissing(c, infra, control), Cluster: contract.Endpoint(c), InUse: true,
-		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: lbs.primaryInput(),
+		PauseReason:  endpointPauseReason(c),
+		Missing:      firstMissing(c, infra, control),
+		Cluster:      contract.Endpoint(c),
+		ClusterPort:  contract.EndpointPort(c),
+		InUse:        true,
+		ControlPlane: contract.Endpoint(control.Object),
+		Kubeadm:      contract.KubeadmEndpoint(control.Object),
+		InfraCluster: infra.InfraCluster(),
+		LoadBalancer: lbs.primaryInput(),
 	}
 	if facts.PauseReason == "" {
 		if all, err = r.pruneStale(ctx, c, infra, control, lbs, all); err != nil {
@@ -138,6 +145,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	if facts.PauseReason == "" {
 		if err := r.ensureLoadBalancer(ctx, c, control, lbs, &facts); err != nil {
+			return reconcile.Result{}, err
+		}
+		if err := r.defaultPorts(ctx, c, control, lbs, &facts); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
@@ -196,7 +206,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	case unverifiedFor > 0:
 		requeue = unverifiedFor
 	case facts.Missing != "" && facts.PauseReason == "" && lbs.awaitsCreationOrPublication(c):
-		requeue = referencePollInterval
+		requeue = missingPollInterval(c)
 	case lbs.primary == nil && control.Name != "" && !contract.Endpoint(c).IsComplete():
 		requeue = pollInterval // The control plane object is not watched, and its annotations may yet change.
 	case requeue == 0 && lbs.roleUnknown:
@@ -207,7 +217,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	current := contract.Endpoint(c)
 	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition {
-		return lbs.publishedCondition(l, current, plan)
+		return lbs.publishedCondition(l, c, plan)
 	}); err != nil {
 		return reconcile.Result{}, err
 	}
@@ -225,6 +235,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			}
 			return out
 		})
+}
+
+// missingPollInterval returns when to look again for an object that Cluster c refers to. Manifests arrive
+// within seconds of each other, so a Cluster that has waited for long is checked less often.
+func missingPollInterval(c *unstructured.Unstructured) time.Duration {
+	const checksPerAge = 10
+	age := time.Since(c.GetCreationTimestamp().Time)
+	return min(max(referencePollInterval, age/checksPerAge), namePollInterval)
 }
 
 // reportClusterNotFound sets the ClusterNotFound reason on the control plane LoadBalancers of a
