@@ -39,6 +39,19 @@ func (r *Reconciler) indexLoadBalancer(cluster types.NamespacedName, named strin
 	r.clustersByLB[lbKey][cluster.Name] = true
 }
 
+// isNamedByEarlierCluster reports whether a Cluster whose name sorts before that of cluster refers to
+// the same LoadBalancer.
+func (r *Reconciler) isNamedByEarlierCluster(cluster types.NamespacedName, named string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for other := range r.clustersByLB[types.NamespacedName{Namespace: cluster.Namespace, Name: named}] {
+		if other < cluster.Name {
+			return true
+		}
+	}
+	return false
+}
+
 // MapLoadBalancer returns requests for the Clusters whose endpoint may depend on a LoadBalancer.
 func (r *Reconciler) MapLoadBalancer(_ context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
 // warningLog records each warning as "reason: message".
@@ -454,5 +455,27 @@ func TestLoadBalancerFollowsTheManifests(t *testing.T) {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+func TestClustersThatNameOneLoadBalancerDoNotFightOverItsStatus(t *testing.T) {
+	paused := clusterWith("", 0, withLBName, withAnnotation(clusterv1.PausedAnnotation, ""))
+	paused.SetName("paused")
+	shared := newLoadBalancer(lbName, programmed, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "" })
+	r, hub := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), paused, shared)
+
+	reconcileBoth := func() (resourceVersion string) {
+		settle(t, r)
+		if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKeyFromObject(paused)}); err != nil {
+			t.Fatal(err)
+		}
+		if err := hub.Get(t.Context(), client.ObjectKeyFromObject(shared), shared); err != nil {
+			t.Fatal(err)
+		}
+		return shared.ResourceVersion
+	}
+	reconcileBoth()
+	if before, after := reconcileBoth(), reconcileBoth(); before != after {
+		t.Errorf("the LoadBalancer was written again, from version %s to %s", before, after)
 	}
 }

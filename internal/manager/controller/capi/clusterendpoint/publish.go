@@ -51,6 +51,8 @@ type loadBalancerSet struct {
 	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster does not yet refer to a
 	// control plane LoadBalancer.
 	roleUnknown bool
+	// reportedByOther is true if another Cluster names the same LoadBalancer, and writes its condition.
+	reportedByOther bool
 	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
 	rejection string
 }
@@ -68,6 +70,9 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 		l := &list.Items[i]
 		controlPlane := targetstate.ClusterName(l)
 		out.exists = out.exists || l.Name == named
+		if controlPlane == "" && l.Name == named {
+			out.reportedByOther = r.isNamedByEarlierCluster(cluster, named)
+		}
 		switch {
 		case controlPlane != "" && controlPlane != cluster.Name:
 			if l.Name == named {
@@ -240,6 +245,9 @@ func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet
 // control plane and removes it from those that no longer do.
 func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
 	for _, l := range f.controlPlane {
+		if l.Name == f.named && f.reportedByOther {
+			continue // Otherwise, each write would make the other Cluster's reconcile revert it.
+		}
 		next := l.DeepCopy()
 		c := conditionFor(l)
 		c.Type, c.ObservedGeneration = clusterv1.ConditionEndpointPublished, l.Generation
