@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -102,6 +103,32 @@ func (m *managementFixture) testAddressChangeBeforePublish() {
 	if e.Spec.Host != free[1] {
 		m.t.Errorf("%+v", e.Spec)
 	}
+	m.deleteCluster(c, l)
+}
+
+// testDuplicateAddressBeforePublish lets another host answer for the first address of a new LoadBalancer.
+func (m *managementFixture) testDuplicateAddressBeforePublish() {
+	m.t.Helper()
+	c, l := m.newClusterWithLoadBalancer("duplicate", "")
+	m.Create(m.t, l)
+	m.waitForProgrammed(l, "")
+	taken := addressOf(l)
+
+	m.proxy.announcement = &v1alpha1.ProxyAnnouncement{ForeignAddresses: []string{taken}}
+	m.proxy.catchUp()
+	m.eventually("the LoadBalancer to get another address", func(ctx ctx) error {
+		if err := m.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil || addressOf(l) == taken {
+			return errors.Join(err, fmt.Errorf("it has %s", addressOf(l)))
+		}
+		return nil
+	})
+	m.proxy.announcement = nil
+
+	stopProxy := m.proxy.repeat(fastInterval, m.proxy.apply)
+	defer stopProxy()
+	m.waitForProgrammed(l, "")
+	m.Create(m.t, c)
+	m.waitForEndpoint(c, addressOf(l)+":6443")
 	m.deleteCluster(c, l)
 }
 

@@ -59,6 +59,7 @@ func TestManagementCluster(t *testing.T) {
 	testLateAddresses(m.targetFixture)
 	m.testEndpointPublished()
 	m.testAddressChangeBeforePublish()
+	m.testDuplicateAddressBeforePublish()
 	m.testHubAnnotation()
 	m.testHostedControlPlane()
 	m.testManagerConflict()

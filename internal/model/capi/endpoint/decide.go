@@ -175,8 +175,8 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 		p.WaitReason = fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", l.Name, l.UnusableReason)
 	case l.Spec.IsEmpty() && specified.IsComplete() && !specified.Equivalent(l.Allocated):
 		// Cluster API or the Machines would use that endpoint instead of the allocated address.
-		p.WaitReason = fmt.Sprintf("%s specifies the endpoint %q: remove it, or serve it with the spec.addresses and spec.ports "+
-			"of LoadBalancer %s", where, specified, l.Name)
+		p.WaitReason = fmt.Sprintf("%s specifies the endpoint %q: remove it, or set it as the spec.endpoint of LoadBalancer %s, "+
+			"and request any IP address in its spec.addresses", where, specified, l.Name)
 	case l.WaitsForDNS:
 		p.WaitReason = fmt.Sprintf("%s does not resolve to LoadBalancer %s yet; see its DNSResolvable condition", l.Spec.Host, l.Name)
 	case l.UnverifiedReason != "":
