@@ -6,7 +6,7 @@ package v1alpha1
 
 import (
 	"fairlead.dev/fairlead/api/cluster/v1beta1"
-	v1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
