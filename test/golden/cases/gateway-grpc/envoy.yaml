@@ -594,7 +594,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       path: /shop.Cart/Add
@@ -604,7 +604,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       headers:
@@ -619,7 +619,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       safe_regex:
@@ -630,7 +630,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       headers:
@@ -647,7 +647,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       headers:
@@ -661,7 +661,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - direct_response:
       status: 503
@@ -680,9 +680,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+        - name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
           weight: 1
-        - name: upgrade/prod/shared/80-886f04921e946b53dd23ff895773fa08
+        - name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
           weight: 1
   - match:
       path_separated_prefix: /shop.Half
@@ -692,9 +692,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+        - name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
           weight: 1
-        - name: http/prod/shared/80-886f04921e946b53dd23ff895773fa08
+        - name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
           weight: 1
   - direct_response:
       status: 403
@@ -719,7 +719,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       safe_regex:
@@ -730,7 +730,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
       timeout: 0s
   - match:
       headers:
@@ -744,9 +744,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+        - name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
           weight: 3
-        - name: upgrade/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+        - name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
           response_headers_to_remove:
           - server
           weight: 1
@@ -758,9 +758,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+        - name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
           weight: 3
-        - name: http/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+        - name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
           response_headers_to_remove:
           - server
           weight: 1
@@ -783,7 +783,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -821,7 +821,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -868,7 +868,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/80-886f04921e946b53dd23ff895773fa08
+name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -902,7 +902,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -937,7 +937,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -981,7 +981,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/80-886f04921e946b53dd23ff895773fa08
+name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1002,7 +1002,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+cluster_name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1012,7 +1012,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+cluster_name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1022,12 +1022,12 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/80-886f04921e946b53dd23ff895773fa08
+cluster_name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
 endpoints:
 - {}
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30090-9e5d9804e25285e61c93a521c3a991a1
+cluster_name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1037,7 +1037,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30443-8159e90f4ea8b5fc272640aacb3f440a
+cluster_name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1047,6 +1047,6 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/80-886f04921e946b53dd23ff895773fa08
+cluster_name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
 endpoints:
 - {}

@@ -603,7 +603,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+      cluster: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
       timeout: 2s
   - match:
       headers:
@@ -613,7 +613,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+      cluster: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
       timeout: 2s
   - match:
       headers:
@@ -624,14 +624,14 @@ virtual_hosts:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+      cluster: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
       timeout: 2s
   - match:
       safe_regex:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+      cluster: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
       timeout: 2s
   - match:
       headers:
@@ -653,7 +653,7 @@ virtual_hosts:
             regex: '[0-9]+'
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/8080-0a70a1e8ef09822741e4c804ba255b87
+      cluster: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
       timeout: 0s
   - match:
       prefix: /
@@ -663,9 +663,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+        - name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
           weight: 9
-        - name: http/prod/shared/8080-0a70a1e8ef09822741e4c804ba255b87
+        - name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
           weight: 1
   typed_per_filter_config:
     dot-segments:
@@ -686,7 +686,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -721,7 +721,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+name: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -759,7 +759,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-0a70a1e8ef09822741e4c804ba255b87
+name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -793,7 +793,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+name: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -815,7 +815,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -825,7 +825,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+cluster_name: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -835,7 +835,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-0a70a1e8ef09822741e4c804ba255b87
+cluster_name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -845,7 +845,7 @@ endpoints:
           port_value: 8080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30081-d6f64d7819edf0095b5ef3e0bd1f083e
+cluster_name: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -699,13 +699,13 @@ virtual_hosts:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
+      cluster: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
       timeout: 0s
   - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
+      cluster: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
       timeout: 0s
 - domains:
   - h2c.example.com
@@ -723,13 +723,13 @@ virtual_hosts:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
+      cluster: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
       timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
+      cluster: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
       timeout: 0s
 - domains:
   - https.example.com
@@ -743,7 +743,7 @@ virtual_hosts:
       prefix: /
     name: prod/https-ntjtzd7get
     route:
-      cluster: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
+      cluster: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
       timeout: 0s
 - domains:
   - passthrough.example.com
@@ -769,7 +769,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/passthrough-jrbkdazrms
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
   - match:
       prefix: /
@@ -793,7 +793,7 @@ virtual_hosts:
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
+      cluster: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
@@ -845,7 +845,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
+name: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -889,7 +889,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -924,45 +924,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
-per_connection_buffer_limit_bytes: 65536
-type: EDS
-typed_extension_protocol_options:
-  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
-    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-    common_http_protocol_options:
-      idle_timeout: 60s
-      max_connection_duration: 2s
-      max_headers_count: 256
-    explicit_http_config:
-      http2_protocol_options:
-        initial_connection_window_size: 1048576
-        initial_stream_window_size: 262144
-        max_concurrent_streams: 128
-    retry_policy:
-      host_selection_retry_max_attempts: "10"
-      num_retries: 2
-      retry_host_predicate:
-      - name: envoy.retry_host_predicates.previous_hosts
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
-      retry_on: connect-failure,refused-stream,reset-before-request
----
-'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
-alt_stat_name: prod
-circuit_breakers:
-  thresholds:
-  - max_connections: 2147483647
-    max_pending_requests: 10000
-    max_requests: 10000
-    max_retries: 10000
-common_lb_config:
-  healthy_panic_threshold: {}
-connect_timeout: 5s
-eds_cluster_config:
-  eds_config:
-    ads: {}
-name: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
+name: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1009,7 +971,45 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
+name: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http2_protocol_options:
+        initial_connection_window_size: 1048576
+        initial_stream_window_size: 262144
+        max_concurrent_streams: 128
+    retry_policy:
+      host_selection_retry_max_attempts: "10"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1061,8 +1061,17 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
+name: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
 per_connection_buffer_limit_bytes: 65536
+transport_socket:
+  name: tls
+  typed_config:
+    '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
+    common_tls_context:
+      alpn_protocols:
+      - http/1.1
+      tls_params:
+        tls_maximum_protocol_version: TLSv1_3
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1096,17 +1105,8 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
+name: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
 per_connection_buffer_limit_bytes: 65536
-transport_socket:
-  name: tls
-  typed_config:
-    '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext
-    common_tls_context:
-      alpn_protocols:
-      - http/1.1
-      tls_params:
-        tls_maximum_protocol_version: TLSv1_3
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1137,7 +1137,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-1d446224364ccbae8cbc2c630665cbea
+cluster_name: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1147,7 +1147,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1157,7 +1157,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
+cluster_name: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1167,7 +1167,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-fb91526d144d4097b067579ec946076a
+cluster_name: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1177,7 +1177,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-95f285526574c2213c6664fe951e6591
+cluster_name: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1202,7 +1202,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-658585f64b38a82d086c1c21a1bab060
+cluster_name: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1212,7 +1212,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-fb91526d144d4097b067579ec946076a
+cluster_name: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -624,7 +624,7 @@ virtual_hosts:
       path_separated_prefix: /search
     name: prod/header-pattern-6a4lqvjxsp
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -643,7 +643,7 @@ virtual_hosts:
       path_separated_prefix: /search
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -683,7 +683,7 @@ virtual_hosts:
       path_separated_prefix: /admin
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -706,7 +706,7 @@ virtual_hosts:
       path_separated_prefix: /cart
     name: prod/header-value-6ipkilpm5o
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -725,7 +725,7 @@ virtual_hosts:
       path_separated_prefix: /cart
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -748,7 +748,7 @@ virtual_hosts:
       prefix: /
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -771,7 +771,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -795,7 +795,7 @@ virtual_hosts:
       prefix: /
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -819,7 +819,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -841,7 +841,7 @@ virtual_hosts:
           numerator: 12
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -860,7 +860,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -894,7 +894,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -929,7 +929,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -951,7 +951,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -961,7 +961,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 endpoints:
 - lb_endpoints:
   - endpoint:

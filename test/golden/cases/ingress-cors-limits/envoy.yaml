@@ -627,7 +627,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
+      cluster: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
       idle_timeout: 120s
       timeout: 0s
     typed_per_filter_config:
@@ -684,7 +684,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
     typed_per_filter_config:
       body-limit:
@@ -717,7 +717,7 @@ virtual_hosts:
       prefix: /
     name: prod/invalid-zbg62t5iy4
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
 - domains:
   - limits.example.com
@@ -749,7 +749,7 @@ virtual_hosts:
       prefix: /
     name: prod/limits-zx65ckqhah
     route:
-      cluster: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
+      cluster: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
       idle_timeout: 30s
       timeout: 0s
     typed_per_filter_config:
@@ -776,7 +776,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -811,7 +811,7 @@ connect_timeout: 3s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
+name: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -833,7 +833,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -843,7 +843,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-9fb9af026c4a1caf408f235869f2f454
+cluster_name: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -1034,13 +1034,13 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -1195,13 +1195,13 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -1230,7 +1230,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1265,7 +1265,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1287,7 +1287,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-44b2a1491e69b702cce9a23dd5eca303
+cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1297,7 +1297,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-934dc62250af3756eedd078dc0691c6a
+cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
 endpoints:
 - lb_endpoints:
   - endpoint:
