@@ -43,5 +43,5 @@ metadata: {name: api.example.com}
 spec: {host: api.example.com, zoneName: example, targets: [192.0.2.7], source: {kind: Route, namespace: a, name: b, originNamespace: c}, alternate: true}
 status:
   observedGeneration: 1
-  certificate: {issueTime: "2026-01-02T03:04:05Z", notAfter: "2026-04-02T03:04:05Z"}
+  certificate: {issueTime: "2026-01-02T03:04:05Z", notAfter: "2026-04-02T03:04:05Z", outdatedMachines: [m]}
   conditions: [{type: Published, status: "True", reason: Published, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
