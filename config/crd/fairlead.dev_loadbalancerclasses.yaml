@@ -585,6 +585,12 @@ spec:
                             send UDP. It is empty while the entry address is pending.
                           maxLength: 260
                           type: string
+                        hostEndpoint:
+                          description: |-
+                            hostEndpoint is the IP:PORT of the proxy's own host, if endpoint is on the pool's entry address.
+                            Connectors prefer it, because it does not depend on the proxy that has the entry address.
+                          maxLength: 53
+                          type: string
                         keys:
                           description: keys are the proxy's public keys. They are
                             unset until the proxy reports them.

@@ -434,6 +434,14 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              fitness:
+                description: fitness says whether the proxy as a whole can serve traffic.
+                  It is unset while the proxy starts.
+                enum:
+                - Fit
+                - Failing
+                - Stopping
+                type: string
               frontends:
                 description: frontends is the number of frontends (address, protocol
                   and port) that the proxy serves.
@@ -445,6 +453,51 @@ spec:
                 description: hubUID is the UID of the hub's kube-system namespace.
                 maxLength: 64
                 type: string
+              impairedAddresses:
+                description: |-
+                  impairedAddresses lists the addresses behind external load balancers that the proxy does not fully
+                  serve. For announced addresses, see announcement.yieldedAddresses.
+                items:
+                  description: ImpairedAddress is an address that a proxy does not
+                    fully serve.
+                  properties:
+                    address:
+                      description: address is the internal address of an external
+                        load balancer.
+                      maxLength: 45
+                      type: string
+                    cause:
+                      description: cause describes one of the faults. Only the first
+                        ten addresses have it.
+                      maxLength: 1024
+                      type: string
+                    faults:
+                      description: faults counts the ports and backends of the address
+                        that do not work on this proxy.
+                      format: int32
+                      maximum: 2147483647
+                      minimum: 1
+                      type: integer
+                    margin:
+                      description: |-
+                        margin is how many fewer faults another proxy must have to replace this one. It is 2 if tenants
+                        share the address, and 1 otherwise.
+                      format: int32
+                      maximum: 255
+                      minimum: 1
+                      type: integer
+                    ofHost:
+                      description: ofHost is true if a fault is certainly on the proxy's
+                        host, such as a stopped Envoy.
+                      type: boolean
+                  required:
+                  - address
+                  - faults
+                  - margin
+                  type: object
+                maxItems: 512
+                type: array
+                x-kubernetes-list-type: atomic
               instanceID:
                 description: instanceID is a random value that changes each time the
                   proxy starts.

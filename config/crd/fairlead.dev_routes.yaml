@@ -77,6 +77,10 @@ spec:
                           10m, such as 5s
                         rule: duration(self) >= duration('10ms') && duration(self)
                           <= duration('10m')
+                    disableProbes:
+                      description: disableProbes stops the proxies' test connections
+                        to port. Health checks of other ports continue.
+                      type: boolean
                     ipFamily:
                       description: ipFamily selects the targets' addresses. Defaults
                         to IPv4.

@@ -73,6 +73,46 @@ const (
 	ProxyDecommissioned ProxyPhase = "Decommissioned"
 )
 
+// ProxyFitness says whether a proxy as a whole can serve traffic.
+//
+// +kubebuilder:validation:Enum=Fit;Failing;Stopping
+type ProxyFitness string
+
+const (
+	// ProxyFit means that the layer 4 data plane has the proxy's configuration.
+	ProxyFit ProxyFitness = "Fit"
+	// ProxyFailing means that the proxy cannot apply or restore its rules. It gets traffic only if no
+	// other proxy is fit.
+	ProxyFailing ProxyFitness = "Failing"
+	// ProxyStopping means that the proxy accepts no connections, because it is fenced or being decommissioned.
+	ProxyStopping ProxyFitness = "Stopping"
+)
+
+// MaxImpairedAddresses is the maximum length of a Proxy's status.impairedAddresses.
+const MaxImpairedAddresses = 512
+
+// ImpairedAddress is an address that a proxy does not fully serve.
+type ImpairedAddress struct {
+	// address is the internal address of an external load balancer.
+	// +kubebuilder:validation:MaxLength=45
+	Address string `json:"address"`
+	// faults counts the ports and backends of the address that do not work on this proxy.
+	// +kubebuilder:validation:Minimum=1
+	Faults int32 `json:"faults"`
+	// margin is how many fewer faults another proxy must have to replace this one. It is 2 if tenants
+	// share the address, and 1 otherwise.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=255
+	Margin int32 `json:"margin"`
+	// ofHost is true if a fault is certainly on the proxy's host, such as a stopped Envoy.
+	// +optional
+	OfHost bool `json:"ofHost,omitempty"`
+	// cause describes one of the faults. Only the first ten addresses have it.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	Cause string `json:"cause,omitempty"`
+}
+
 // ResourceVersions maps plural resource names, such as "loadbalancers", to resource versions.
 type ResourceVersions map[string]string
 
@@ -119,6 +159,15 @@ type ProxyStatus struct {
 	MissingKernelFeatures []KernelFeature `json:"missingKernelFeatures,omitempty"`
 	// +optional
 	Phase ProxyPhase `json:"phase,omitempty"`
+	// fitness says whether the proxy as a whole can serve traffic. It is unset while the proxy starts.
+	// +optional
+	Fitness ProxyFitness `json:"fitness,omitempty"`
+	// impairedAddresses lists the addresses behind external load balancers that the proxy does not fully
+	// serve. For announced addresses, see announcement.yieldedAddresses.
+	// +optional
+	// +kubebuilder:validation:MaxItems=512
+	// +listType=atomic
+	ImpairedAddresses []ImpairedAddress `json:"impairedAddresses,omitempty"`
 	// appliedResourceVersions maps each resource that the proxy watches to a resource version.
 	// Every change up to that version is applied, except those listed in the proxy's ProxyReports.
 	// +optional

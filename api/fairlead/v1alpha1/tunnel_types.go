@@ -82,6 +82,11 @@ type TunnelPeer struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=260
 	Endpoint string `json:"endpoint,omitempty"`
+	// hostEndpoint is the IP:PORT of the proxy's own host, if endpoint is on the pool's entry address.
+	// Connectors prefer it, because it does not depend on the proxy that has the entry address.
+	// +optional
+	// +kubebuilder:validation:MaxLength=53
+	HostEndpoint string `json:"hostEndpoint,omitempty"`
 }
 
 // ClassTunnel tells connectors how to reach the proxies of a class.

@@ -126,6 +126,9 @@ const (
 	// AnnotationProbeDirect on a tenant's Service makes the agent probe direct forwarding again whenever
 	// its value changes.
 	AnnotationProbeDirect = "fairlead.dev/probe-direct-forwarding"
+	// AnnotationProbes with the value "false" on a tenant's Service stops the proxies' test connections to
+	// its ports. The agent copies it to the LoadBalancer.
+	AnnotationProbes = "fairlead.dev/probes"
 	// AnnotationTargetType on a tenant's Service overrides the Tenant's target type: Pod or NodePort.
 	AnnotationTargetType = "fairlead.dev/target-type"
 	// AnnotationDrainTimeout on a tenant's Service sets how long connections to a removed target stay

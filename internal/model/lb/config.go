@@ -67,8 +67,8 @@ type Check struct {
 	// second, the response times out, or the status is 500 or above. Other errors, such as status 401
 	// or 403, are inconclusive: see Fallback.
 	Lenient bool
-	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
-	// header carries no client address: it says UNKNOWN in version 1 and LOCAL in version 2.
+	// ProxyProtocol is the version of the PROXY header that an HTTP or HTTPS check sends, or 0 for
+	// none. The header carries no client address: it says UNKNOWN in version 1 and LOCAL in version 2.
 	ProxyProtocol int
 	// Tenant is set if the result also depends on that tenant's Fallback. Tenants then share no probe, so
 	// one cannot decide the health of another's targets by listing the same addresses.
@@ -197,6 +197,8 @@ type Pool struct {
 	Port  uint16
 	Check Check
 	Hash  Hash
+	// NoProbes forbids test connections to Port, apart from those of Check.
+	NoProbes bool `json:",omitempty"`
 	// FailOpen sends traffic to all targets when all of them are Unhealthy.
 	FailOpen bool
 	// Zone, if set, restricts new connections to targets in that zone for as long as one of them is
@@ -341,6 +343,8 @@ type Problem struct {
 	Reason  string
 	Message string
 	Effect  Effect
+	// OfHost is true if the cause is on the proxy's host and no tenant can provoke it, such as a stopped Envoy.
+	OfHost bool `json:",omitempty"`
 }
 
 // UnresolvedTarget is a target whose DNS name resolves to no IP address, or to at least one that

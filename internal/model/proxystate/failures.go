@@ -53,12 +53,8 @@ func (f Failure) isProxyFault(pool []*Proxy) bool {
 	if f.MayBeOfTargets() {
 		return slices.ContainsFunc(pool, f.isAbsentOn)
 	}
-	return f.StopsForwarding() || f.Reason == clusterv1.ReasonNotAnnounced
-}
-
-// StopsForwarding reports whether the host's firewall or sysctls keep it from forwarding connections.
-func (f Failure) StopsForwarding() bool {
-	return f.Reason == clusterv1.ReasonForwardingBlocked || f.Reason == clusterv1.ReasonForwardingDisabled
+	return f.Reason == clusterv1.ReasonForwardingBlocked || f.Reason == clusterv1.ReasonForwardingDisabled ||
+		f.Reason == clusterv1.ReasonNotAnnounced
 }
 
 // MayBeOfTargets reports whether only a comparison with other proxies shows where the fault is.

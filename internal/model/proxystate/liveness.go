@@ -1,9 +1,13 @@
 package proxystate
 
-import "time"
+import (
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/verdict"
+)
 
 // LeaseTimeout is how long a proxy's Lease stays live after the last observed renewal.
-const LeaseTimeout = 30 * time.Second
+const LeaseTimeout = verdict.LeaseDuration
 
 // Liveness tracks Lease renewals by the observer's clock, so clock skew does not matter. It is not
 // safe for concurrent use.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -74,6 +75,8 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v.NodeExcluded = p.IsNodeExcluded()
 	v.Draining = p.Spec.Draining
 	v.Tunnel = p.Status.Tunnel
+	v.Fitness = p.Status.Fitness
+	v.Impaired = verdict.FromStatus(p.Status.ImpairedAddresses)
 	v.ExternalTraffic = p.ExternalTraffic()
 	if a := p.Status.Announcement; a != nil {
 		v.Yielded = parseAddresses(a.YieldedAddresses)
@@ -95,6 +98,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status == metav1.ConditionFalse {
 		v.NotReady = c.Reason
+		v.Loading = c.Reason == string(v1alpha1.ProxyStarting)
 	}
 	switch l := o.Lease; l.instanceID {
 	case "":

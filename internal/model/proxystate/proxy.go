@@ -7,6 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -39,6 +40,11 @@ type Proxy struct {
 	Fenced bool
 	// NotReady is the reason of the Proxy's Ready condition if that is false.
 	NotReady string
+	// Fitness and Impaired are from the Proxy's status. Read them through Verdict.
+	Fitness  v1alpha1.ProxyFitness
+	Impaired map[netip.Addr]verdict.Finding
+	// Loading is true if the process has registered, and is loading the hub's configuration.
+	Loading bool
 	// HasHostObject is true if the Proxy refers to the Machine or Node of its host.
 	HasHostObject bool
 	// OnHubNode is true if the proxy runs on the hub's Node of the same name. NodeExcluded is true if
@@ -132,7 +138,7 @@ func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) P
 		case p.Frozen():
 			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Reason: p.pendingReason(namespace, need)})
 			out.addProblems(p, namespace, name, need)
-		case p.Restarting:
+		case p.Restarting || p.Loading && p.keepsTraffic(proxies):
 			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Reason: "has restarted and has not reported its status yet"})
 		case !p.Reported:
 			out.Starting = append(out.Starting, p.Name)

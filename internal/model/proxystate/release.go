@@ -132,6 +132,9 @@ func (p *Proxy) unreportedReason() string {
 	if p.InstanceID == "" {
 		return "has never connected to this hub (start the proxy, mark it as out of service with spec.fenced, or delete its Proxy object)"
 	}
+	if p.NotReady != "" && !p.Loading {
+		return "is not ready (" + p.NotReady + ")"
+	}
 	return "has not reported its status yet"
 }
 

@@ -192,7 +192,8 @@ func equalTenants(a, b *v1alpha1.Tenant) bool {
 // equalInputs reports whether a and b are equal in all fields that affect translation.
 func equalInputs(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec) &&
-		unknownField(a) == unknownField(b) && tenancy.IsTunnelEntry(a) == tenancy.IsTunnelEntry(b)
+		unknownField(a) == unknownField(b) && tenancy.IsTunnelEntry(a) == tenancy.IsTunnelEntry(b) &&
+		ProbesDisabled(a) == ProbesDisabled(b)
 }
 
 // SetLastGood records the configuration in use. If the data plane rejects a change to a frontend,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -94,6 +95,20 @@ func effectiveCheck(p lb.Protocol, port, apiPort uint16, own, group, class *clus
 		return toCheck(Readyz(), apiPort)
 	}
 	return toCheck(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
+}
+
+// ProbesDisabled reports whether a Service or LoadBalancer has turned the test connections to its ports off.
+func ProbesDisabled(o metav1.Object) bool {
+	return o.GetAnnotations()[v1alpha1.AnnotationProbes] == "false"
+}
+
+// disableProbes ends the test connections to a pool's port, including those of an inherited TCP check. Checks of
+// other ports, such as kube-proxy's, do not reach the application.
+func disableProbes(p *lb.Pool, own *clusterv1.HealthCheck) {
+	p.NoProbes = true
+	if own == nil && p.Check.Kind == lb.CheckTCP && p.Check.Port == p.Port {
+		p.Check = lb.Check{Kind: lb.CheckNone}
+	}
 }
 
 // forTenant returns c for the exclusive use of a tenant if it can have a Fallback, and otherwise c itself.

@@ -216,6 +216,9 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 	out.Check = effectiveCheck(protocol(p), out.Port, apiServerPort(l),
 		validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	out.Check = forTenant(out.Check, l.Namespace)
+	if ProbesDisabled(l) {
+		disableProbes(out, validOrNil(l.Spec.HealthCheck))
+	}
 	if out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)
 	}

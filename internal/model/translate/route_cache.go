@@ -147,7 +147,7 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 
 		port := portNumber(backend.Port)
 		check := effectiveCheck(lb.TCP, port, 0, nil, selection.check, validOrNil(defaults.HealthCheck))
-		r.pools = append(r.pools, &lb.Pool{
+		pool := &lb.Pool{
 			ID:           id,
 			Group:        groupID(family, selection.key),
 			Port:         port,
@@ -155,7 +155,11 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 			FailOpen:     true,
 			Check:        forTenant(check, n.name),
 			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaults.DrainTimeout), maxDrainTimeout(n.tenant)),
-		})
+		}
+		if backend.DisableProbes {
+			disableProbes(pool, nil)
+		}
+		r.pools = append(r.pools, pool)
 	}
 }
 

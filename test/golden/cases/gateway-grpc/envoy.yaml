@@ -594,7 +594,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       path: /shop.Cart/Add
@@ -604,7 +604,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       headers:
@@ -619,7 +619,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       safe_regex:
@@ -630,7 +630,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       headers:
@@ -647,7 +647,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       headers:
@@ -661,7 +661,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - direct_response:
       status: 503
@@ -680,9 +680,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+        - name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
           weight: 1
-        - name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+        - name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
           weight: 1
   - match:
       path_separated_prefix: /shop.Half
@@ -692,9 +692,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+        - name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
           weight: 1
-        - name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+        - name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
           weight: 1
   - direct_response:
       status: 403
@@ -719,7 +719,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       safe_regex:
@@ -730,7 +730,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
       timeout: 0s
   - match:
       headers:
@@ -744,9 +744,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+        - name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
           weight: 3
-        - name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+        - name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
           response_headers_to_remove:
           - server
           weight: 1
@@ -758,9 +758,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+        - name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
           weight: 3
-        - name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+        - name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
           response_headers_to_remove:
           - server
           weight: 1
@@ -783,7 +783,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -821,7 +821,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -868,7 +868,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -902,7 +902,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -937,7 +937,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -981,7 +981,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1002,7 +1002,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30090-5722fb9175d835069b571417a720306a
+cluster_name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1012,7 +1012,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+cluster_name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1022,12 +1022,12 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+cluster_name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
 endpoints:
 - {}
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30090-5722fb9175d835069b571417a720306a
+cluster_name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1037,7 +1037,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30443-eb9c29eb4b1e32642c6a2c996eb3e692
+cluster_name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1047,6 +1047,6 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/80-ad865efe08d7cd5d8167e93c1a7dab0d
+cluster_name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
 endpoints:
 - {}

@@ -544,7 +544,7 @@ virtual_hosts:
       prefix: /
     name: prod/inherits-hgu47mexdr
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - '*.com'
@@ -568,13 +568,13 @@ virtual_hosts:
       prefix: /
     name: prod/wide-soaakuekxy
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/inherits-hgu47mexdr
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - '*.eu.example.com'
@@ -598,13 +598,13 @@ virtual_hosts:
       prefix: /
     name: prod/deep-gc53x7aldn
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/wide-soaakuekxy
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - '*.example.com'
@@ -628,7 +628,7 @@ virtual_hosts:
       prefix: /
     name: prod/wide-soaakuekxy
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - a.b.example.com
@@ -642,13 +642,13 @@ virtual_hosts:
       prefix: /
     name: prod/deep-gc53x7aldn
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/wide-soaakuekxy
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - www.example.com
@@ -662,13 +662,13 @@ virtual_hosts:
       prefix: /
     name: prod/wide-soaakuekxy
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/inherits-hgu47mexdr
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
@@ -685,7 +685,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -707,7 +707,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:

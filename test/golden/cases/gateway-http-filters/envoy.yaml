@@ -1004,7 +1004,7 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+        - name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
           request_headers_to_add:
           - append_action: OVERWRITE_IF_EXISTS_OR_ADD
             header:
@@ -1026,7 +1026,7 @@ virtual_hosts:
       path_separated_prefix: /health
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       regex_rewrite:
         pattern:
           regex: ^(?:.*)$
@@ -1036,7 +1036,7 @@ virtual_hosts:
       path_separated_prefix: /mirror
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       request_mirror_policies:
       - cluster: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
         disable_shadow_host_suffix_append: true
@@ -1112,7 +1112,7 @@ virtual_hosts:
       path_separated_prefix: /v1
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       host_rewrite_literal: api.internal
       regex_rewrite:
         pattern:
@@ -1378,7 +1378,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1446,7 +1446,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -603,7 +603,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+      cluster: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
       timeout: 2s
   - match:
       headers:
@@ -613,7 +613,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+      cluster: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
       timeout: 2s
   - match:
       headers:
@@ -624,14 +624,14 @@ virtual_hosts:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+      cluster: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
       timeout: 2s
   - match:
       safe_regex:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+      cluster: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
       timeout: 2s
   - match:
       headers:
@@ -653,7 +653,7 @@ virtual_hosts:
             regex: '[0-9]+'
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
+      cluster: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
       timeout: 0s
   - match:
       prefix: /
@@ -663,9 +663,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+        - name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
           weight: 9
-        - name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
+        - name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
           weight: 1
   typed_per_filter_config:
     dot-segments:
@@ -686,7 +686,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -721,7 +721,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+name: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -759,7 +759,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
+name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -793,7 +793,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+name: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -815,7 +815,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -825,7 +825,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+cluster_name: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -835,7 +835,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-ad7c0e7cc2d7d1c04bfa3953f6401522
+cluster_name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -845,7 +845,7 @@ endpoints:
           port_value: 8080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30081-ef8030e6e393b11918311d352ef1e567
+cluster_name: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
 endpoints:
 - lb_endpoints:
   - endpoint:

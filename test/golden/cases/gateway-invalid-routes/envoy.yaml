@@ -621,7 +621,7 @@ virtual_hosts:
       prefix: /
     name: prod/dropped-match-kacdnasrut
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - protected.example.com
@@ -640,7 +640,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-xw67y6aqey
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - unsupported.example.com
@@ -776,7 +776,7 @@ virtual_hosts:
       prefix: /
     name: prod/unsupported-dzjlx7vs5c
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -797,7 +797,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -819,7 +819,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -699,13 +699,13 @@ virtual_hosts:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
+      cluster: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
       timeout: 0s
   - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
+      cluster: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
       timeout: 0s
 - domains:
   - h2c.example.com
@@ -723,13 +723,13 @@ virtual_hosts:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+      cluster: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
       timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+      cluster: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
       timeout: 0s
 - domains:
   - https.example.com
@@ -743,7 +743,7 @@ virtual_hosts:
       prefix: /
     name: prod/https-ntjtzd7get
     route:
-      cluster: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
+      cluster: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
       timeout: 0s
 - domains:
   - passthrough.example.com
@@ -769,7 +769,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/passthrough-jrbkdazrms
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       prefix: /
@@ -793,7 +793,7 @@ virtual_hosts:
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
+      cluster: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
@@ -845,7 +845,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
+name: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -889,7 +889,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -924,7 +924,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
+name: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -971,7 +971,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+name: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1009,7 +1009,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
+name: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1061,7 +1061,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
+name: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1105,7 +1105,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+name: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1137,7 +1137,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-ef5138fc8d8092b6450563ef7a1a55c2
+cluster_name: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1147,7 +1147,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1157,7 +1157,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-679717f06f165ca28e0c98146582b461
+cluster_name: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1167,7 +1167,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+cluster_name: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1177,7 +1177,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-ffcf35bc46676f0afe3df5bbfab2893b
+cluster_name: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1202,7 +1202,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-679717f06f165ca28e0c98146582b461
+cluster_name: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1212,7 +1212,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-87dad072a1ca165c9e54e2e8e6e1adb2
+cluster_name: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
 endpoints:
 - lb_endpoints:
   - endpoint:

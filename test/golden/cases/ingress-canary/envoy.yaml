@@ -624,7 +624,7 @@ virtual_hosts:
       path_separated_prefix: /search
     name: prod/header-pattern-6a4lqvjxsp
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -643,7 +643,7 @@ virtual_hosts:
       path_separated_prefix: /search
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -683,7 +683,7 @@ virtual_hosts:
       path_separated_prefix: /admin
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -706,7 +706,7 @@ virtual_hosts:
       path_separated_prefix: /cart
     name: prod/header-value-6ipkilpm5o
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -725,7 +725,7 @@ virtual_hosts:
       path_separated_prefix: /cart
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -748,7 +748,7 @@ virtual_hosts:
       prefix: /
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -771,7 +771,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -795,7 +795,7 @@ virtual_hosts:
       prefix: /
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -819,7 +819,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -841,7 +841,7 @@ virtual_hosts:
           numerator: 12
     name: prod/all-splits-otizi2syjs
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -860,7 +860,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       rule-sources:
@@ -894,7 +894,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -929,7 +929,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -951,7 +951,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -961,7 +961,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -1870,7 +1870,7 @@ virtual_hosts:
       prefix: /
     name: prod/keywords-daddoxju3f
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       response-rewrites:
@@ -2075,7 +2075,7 @@ virtual_hosts:
       prefix: /
     name: prod/names-guhkdewhdi
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       response-rewrites:
@@ -2323,7 +2323,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2345,7 +2345,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:

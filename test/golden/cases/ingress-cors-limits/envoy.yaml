@@ -627,7 +627,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
+      cluster: http/prod/shared/30080-45714b15b39b284c319bdd9016d6d73c
       idle_timeout: 120s
       timeout: 0s
     typed_per_filter_config:
@@ -684,7 +684,7 @@ virtual_hosts:
         key: vary
         value: Origin
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
       body-limit:
@@ -717,7 +717,7 @@ virtual_hosts:
       prefix: /
     name: prod/invalid-zbg62t5iy4
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - limits.example.com
@@ -749,7 +749,7 @@ virtual_hosts:
       prefix: /
     name: prod/limits-zx65ckqhah
     route:
-      cluster: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
+      cluster: http/prod/shared/30080-45714b15b39b284c319bdd9016d6d73c
       idle_timeout: 30s
       timeout: 0s
     typed_per_filter_config:
@@ -772,11 +772,11 @@ circuit_breakers:
     max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
-connect_timeout: 5s
+connect_timeout: 3s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-45714b15b39b284c319bdd9016d6d73c
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -807,11 +807,11 @@ circuit_breakers:
     max_retries: 10000
 common_lb_config:
   healthy_panic_threshold: {}
-connect_timeout: 3s
+connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -833,7 +833,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-45714b15b39b284c319bdd9016d6d73c
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -843,7 +843,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-5eb21f157c341a42dcec469aaa2e52ff
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:

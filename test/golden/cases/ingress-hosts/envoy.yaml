@@ -614,13 +614,13 @@ virtual_hosts:
       path_separated_prefix: /status
     name: prod/hostless-ntafoltxk5
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - direct_response:
       status: 404
@@ -667,7 +667,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - direct_response:
       status: 400
@@ -694,13 +694,13 @@ virtual_hosts:
       path_separated_prefix: /status
     name: prod/hostless-ntafoltxk5
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - direct_response:
       status: 404
@@ -722,7 +722,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-3h554sdytc
     route:
-      cluster: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+      cluster: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
       timeout: 0s
 - domains:
   - hostless.lb.example.com
@@ -748,7 +748,7 @@ virtual_hosts:
       path_separated_prefix: /status
     name: prod/hostless-ntafoltxk5
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - direct_response:
       status: 404
@@ -783,13 +783,13 @@ virtual_hosts:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       prefix: /
     name: prod/listed-2oy3fkkwud
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -807,13 +807,13 @@ virtual_hosts:
       prefix: /
     name: prod/hostless-ntafoltxk5
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
 - domains:
   - shop-3h554sdytc.lb.example.com
@@ -827,7 +827,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-3h554sdytc
     route:
-      cluster: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+      cluster: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
       timeout: 0s
 - domains:
   - shop.example.com
@@ -841,13 +841,13 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
 - domains:
   - shop.lb.example.com
@@ -861,7 +861,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
@@ -878,7 +878,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -913,7 +913,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -948,7 +948,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+name: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -970,7 +970,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -980,7 +980,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -990,7 +990,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+cluster_name: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -603,7 +603,7 @@ virtual_hosts:
       prefix: /
     name: prod/hostless-gmk3yd7zxj
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
 - domains:
   - '*.example.com'
@@ -642,7 +642,7 @@ virtual_hosts:
       prefix: /
     name: prod/wildcard-m3bnzhigbt
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - direct_response:
       status: 400
@@ -658,7 +658,7 @@ virtual_hosts:
       prefix: /
     name: prod/hostless-gmk3yd7zxj
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
 - domains:
   - blog.example.com
@@ -684,7 +684,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/blog-rwfqa56uxq
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - direct_response:
       status: 404
@@ -718,13 +718,13 @@ virtual_hosts:
       path_separated_prefix: /docs
     name: prod/docs-dy4q4hjnov
     route:
-      cluster: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+      cluster: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
       timeout: 0s
   - match:
       prefix: /
     name: prod/site-t7itcgc6iq
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -745,7 +745,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -780,7 +780,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -815,7 +815,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+name: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -837,7 +837,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -847,7 +847,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -857,7 +857,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-4f306d6816e74ba90a03a87ab9c3c627
+cluster_name: http/prod/shared/30082-665eada7e83820cab73325dd197a3bca
 endpoints:
 - lb_endpoints:
   - endpoint:

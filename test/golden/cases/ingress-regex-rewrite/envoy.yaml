@@ -646,7 +646,7 @@ virtual_hosts:
         regex: (?i)(?:/api(/|$)(.*)).*
     name: prod/rewrite-7fvz2sjo5e
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       regex_rewrite:
         pattern:
           regex: ^(?:(?i)(?:/api(/|$)(.*)).*)$
@@ -656,7 +656,7 @@ virtual_hosts:
       path_separated_prefix: /plain
     name: prod/rewrite-7fvz2sjo5e
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       regex_rewrite:
         pattern:
           regex: ^(?:.*)$
@@ -683,7 +683,7 @@ virtual_hosts:
       prefix: /
     name: prod/same-path-fukl5fmgeo
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
 - domains:
   - shop.example.com
@@ -727,26 +727,26 @@ virtual_hosts:
       path: /a.b
     name: prod/regex-uurq4w43ah
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       path_separated_prefix: /v1/items/new
     name: prod/regex-uurq4w43ah
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
       safe_regex:
         regex: (?i)(?:/v[12]/items).*
     name: prod/regex-uurq4w43ah
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       prefix: /
     name: prod/regex-uurq4w43ah
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -767,7 +767,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -802,7 +802,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -824,7 +824,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -834,7 +834,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -1034,13 +1034,13 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -1195,13 +1195,13 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   typed_per_filter_config:
     dot-segments:
@@ -1230,7 +1230,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1265,7 +1265,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1287,7 +1287,7 @@ typed_extension_protocol_options:
       retry_on: connect-failure,refused-stream,reset-before-request
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-4eeff3b8ca28a3a42adee80aa0d07b45
+cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1297,7 +1297,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-fa15911516968a52c69499ad3d7c0342
+cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -22,6 +22,7 @@ status:
     - name: edge-1
       address: 240.0.0.2
       endpoint: "192.0.2.7:7981"
+      hostEndpoint: "192.0.2.20:7981"
       keys: {current: "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", next: "BBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA="}
   addressRanges: [192.0.2.0/24]
   observedGeneration: 1

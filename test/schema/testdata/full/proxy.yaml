@@ -24,6 +24,8 @@ status:
   reportResourceVersion: "88130"
   unconfirmedNamespaces: [prod-eu]
   frontends: 312
+  fitness: Fit
+  impairedAddresses: [{address: 198.19.0.1, faults: 2, margin: 2, ofHost: true, cause: c}]
   dhcpLeases: [{clientID: hub-0, address: 192.0.2.7, since: "2026-01-02T03:04:05Z", expired: true, error: e}]
   tunnel:
     endpoint: "edge-1.example.com:7981"

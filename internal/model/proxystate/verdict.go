@@ -1,0 +1,74 @@
+package proxystate
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
+)
+
+// Verdict returns the proxy's verdict as far as the hub knows it. Its addresses are those behind external load
+// balancers. The proxies compare the announced ones among themselves.
+func (p *Proxy) Verdict() verdict.Verdict {
+	v := verdict.Verdict{Fitness: p.Fitness, Contact: verdict.Current, Addresses: p.Impaired}
+	if p.OutOfService {
+		v.Fitness = v1alpha1.ProxyStopping
+	}
+
+	if !p.Live {
+		v.Contact = verdict.Expired
+	} else if !p.Renewed || !p.Reported {
+		v.Contact = verdict.Unconfirmed
+	}
+	return v
+}
+
+// IsOutdone reports whether one of the peers serves an external address so much better that it should get the traffic.
+func (p *Proxy) IsOutdone(a netip.Addr, peers []*Proxy) bool {
+	return slices.ContainsFunc(peers, func(peer *Proxy) bool {
+		return peer.Serving() && p.Impaired[a].IsWorseThan(peer.Impaired[a].Faults)
+	})
+}
+
+// OutdoneAddresses returns the sorted addresses for which IsOutdone is true.
+func (p *Proxy) OutdoneAddresses(pool []*Proxy) []netip.Addr {
+	addresses := slices.SortedFunc(maps.Keys(p.Impaired), netip.Addr.Compare)
+	return slices.DeleteFunc(addresses, func(a netip.Addr) bool { return !p.IsOutdone(a, pool) })
+}
+
+// keepsTraffic reports whether a starting proxy still gets the traffic of its previous process.
+func (p *Proxy) keepsTraffic(pool []*Proxy) bool {
+	lists := func(s Subnet) bool { return slices.Contains(s.Announcers, p.Name) }
+	return p.ExternalTraffic.IsReady() || slices.ContainsFunc(pool, func(peer *Proxy) bool {
+		return peer != p && peer.Serving() && slices.ContainsFunc(peer.Subnets, lists)
+	})
+}
+
+// MayHaveTraffic reports whether clients may still reach a proxy that the hub cannot. That is the case unless its
+// peers have taken over. mode is how the addresses in question are announced, or "" if they are not. An external
+// load balancer, for example, keeps using a Node whose kube-proxy has lost the hub too.
+func (p *Proxy) MayHaveTraffic(mode lb.AnnounceMode, pool []*Proxy) bool {
+	if mode == "" || len(p.Links) == 0 || mode == lb.AnnounceBGP && len(p.Subnets) == 0 {
+		return true
+	}
+
+	others := Subnets(slices.DeleteFunc(slices.Clone(pool), func(peer *Proxy) bool { return peer == p }))
+	return slices.ContainsFunc(p.Subnets, func(own Subnet) bool {
+		i := slices.IndexFunc(others, func(s Subnet) bool { return s.Prefix == own.Prefix })
+		return i < 0 || slices.Contains(others[i].Announcers, p.Name)
+	})
+}
+
+// NotInForce returns the warning for an object whose last change the named proxies lack, although they may have traffic.
+func NotInForce(proxies []string) Problem {
+	return Problem{
+		Reason: v1alpha1.ReasonLeaseExpired,
+		Message: fmt.Sprintf("the last change is not in force everywhere: clients that still reach proxy %s get the previous "+
+			"configuration, including its access rules; ask the hub administrator to reconnect or fence that proxy", diagnostic.List(proxies, 3)),
+	}
+}
