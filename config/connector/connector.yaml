@@ -55,8 +55,10 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: health}
           periodSeconds: 5
+        # Every packet of the tunnel passes through this process. On a busy node, it gets CPU time in
+        # proportion to this request, and a smaller one delays requests by seconds.
         resources:
-          requests: {cpu: 100m, memory: 128Mi}
+          requests: {cpu: 500m, memory: 128Mi}
           limits: {memory: 512Mi}
         securityContext:
           allowPrivilegeEscalation: false

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ const (
 	// renewalTimeout limits each step of a renewal. It exceeds the 15 s for which the API server queues a
 	// request, because a fleet that abandons and repeats its requests keeps a slow hub overloaded.
 	renewalTimeout = 30 * time.Second
+	// deletionLag is how long a watch may take to deliver a deletion.
+	deletionLag = 5 * time.Second
 )
 
 // leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks whether either
@@ -138,8 +141,7 @@ func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
 }
 
 // checkObjectRollback detects a restore of the hub from a backup: it returns errHubRestored if an
-// object in the agent's cache is missing or older in the hub. A concurrent deletion looks the same,
-// and only causes a harmless restart of the agent.
+// object in the agent's cache is missing or older in the hub.
 func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.Object) (sessionErr, err error) {
 	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
@@ -153,7 +155,13 @@ func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.O
 		}
 		switch err := l.registrar.hub.Get(ctx, client.ObjectKeyFromObject(k), current); {
 		case apierrors.IsNotFound(err):
-			return errHubRestored, nil
+			deleted, err := l.awaitDeletion(ctx, k)
+			if err != nil {
+				return nil, err
+			}
+			if !deleted {
+				return errHubRestored, nil
+			}
 		case err != nil:
 			return nil, fmt.Errorf("reading %s in the hub: %w", k.GetName(), err)
 		case syncer.Older(current.GetResourceVersion(), k.GetResourceVersion()):
@@ -161,6 +169,25 @@ func (l *leaseRenewer) checkObjectRollback(ctx context.Context, known []client.O
 		}
 	}
 	return nil, nil
+}
+
+// awaitDeletion reports whether an object that the hub lacks leaves the cache too. It does after an ordinary
+// deletion. A restored hub sends no event for an object that it never had.
+func (l *leaseRenewer) awaitDeletion(ctx context.Context, missing client.Object) (deleted bool, _ error) {
+	const pollInterval = 100 * time.Millisecond
+	for range deletionLag / pollInterval {
+		known, err := l.newest(ctx)
+		if err != nil {
+			return false, err
+		}
+		if !slices.ContainsFunc(known, func(o client.Object) bool { return o.GetUID() == missing.GetUID() }) {
+			return true, nil
+		}
+		if !backoff.Sleep(ctx, pollInterval) {
+			return false, ctx.Err()
+		}
+	}
+	return false, nil
 }
 
 // getLease returns the agent's Lease in the hub, or nil if it does not exist.

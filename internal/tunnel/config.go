@@ -51,6 +51,8 @@ type Proxy struct {
 	Keys []Key
 	// Endpoint is HOST:PORT, where HOST can be a DNS name.
 	Endpoint string
+	// HostEndpoint is an optional IP:PORT that connectors prefer, because it depends on no other proxy.
+	HostEndpoint string
 }
 
 // Target is what an alias stands for. It comes from the tenant cluster, never from the hub.

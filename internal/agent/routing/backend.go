@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -88,6 +89,7 @@ func (t *Targets) problemf(reason, format string, args ...any) {
 func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Targets, err error) {
 	s := request.Service
 	targets.Backend.Protocol = protocolOf(request.Port)
+	targets.Backend.DisableProbes = translate.ProbesDisabled(s)
 	if len(s.Spec.IPFamilies) > 0 {
 		targets.Backend.IPFamily = clusterv1.IPFamily(s.Spec.IPFamilies[0])
 	}

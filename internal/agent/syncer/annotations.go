@@ -15,6 +15,7 @@ var ownedAnnotations = []string{
 	v1alpha1.AnnotationAwaitsPublication,
 	v1alpha1.AnnotationForwardingRequest,
 	v1alpha1.AnnotationForwardingFallback,
+	v1alpha1.AnnotationProbes,
 }
 
 // CopyConsent copies the annotation that lets MultiClusterServices use a tenant's object to the

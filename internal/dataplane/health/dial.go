@@ -45,10 +45,11 @@ func dial(to netip.AddrPort, check lb.Check) (net.Conn, error) {
 		return nil, err
 	}
 
+	// Linux then holds the handshake's final ACK back for up to 200 ms, and sends it with the request. A TCP
+	// check resets the connection before that, so the application never accepts it. Servers such as MariaDB
+	// would count the connection as an error, and block the address that all clients share.
 	// The check works without either option.
-	if check.Kind != lb.CheckTCP { // Send the handshake's final ACK together with the request.
-		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
-	}
+	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
 	if check.Kind == lb.CheckHTTPS || check.ProxyProtocol != 0 { // These write twice in a row.
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	}

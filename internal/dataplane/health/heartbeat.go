@@ -11,7 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const heartbeatInterval = time.Second
+const (
+	heartbeatInterval = time.Second
+	// handshakePoll is far below the 200 ms after which Linux completes an answered handshake.
+	handshakePoll = 25 * time.Millisecond
+)
 
 var errSilent = errors.New("connecting: no response to repeated attempts")
 
@@ -54,8 +58,8 @@ func (c *Checker) runHeartbeats(ctx context.Context, start func(netip.AddrPort) 
 }
 
 // heartbeatHosts returns the hosts to test. It leaves out checks whose timing the user has chosen,
-// ports behind a firewall, and ports that would log an error for a connection without a TLS or
-// PROXY header.
+// ports behind a firewall, and ports that would log an error if a stalled proxy completed a
+// connection without a TLS or PROXY header.
 func (c *Checker) heartbeatHosts() []*host {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,15 +96,17 @@ func findSilent(hosts []*host, start func(netip.AddrPort) handshake) (dead, unre
 			s := h.probes[i%len(h.probes)] // One silent port does not mean that the host is down.
 			h.attempts = append(h.attempts, start(netip.AddrPortFrom(s.Address, s.Check.Port)))
 		}
-		time.Sleep(wait)
-		hosts = slices.DeleteFunc(hosts, func(h *host) bool {
-			responded := slices.ContainsFunc(h.attempts, func(a handshake) bool { return !a.pending() })
-			if responded {
-				reachable[h.tenant] = true
-				h.close()
-			}
-			return responded
-		})
+		for ; wait > 0 && len(hosts) > 0; wait -= handshakePoll {
+			time.Sleep(handshakePoll)
+			hosts = slices.DeleteFunc(hosts, func(h *host) bool {
+				responded := slices.ContainsFunc(h.attempts, func(a handshake) bool { return !a.pending() })
+				if responded {
+					reachable[h.tenant] = true
+					h.close()
+				}
+				return responded
+			})
+		}
 	}
 	for _, h := range hosts {
 		h.close()

@@ -49,6 +49,9 @@ func connectTimeout(c lb.Check) time.Duration {
 
 // probeConn runs a health check on an established connection.
 func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
+	if c.Kind == lb.CheckTCP {
+		return nil // Any data, even a PROXY header, would complete the handshake.
+	}
 	if err := conn.SetDeadline(deadline); err != nil {
 		return fmt.Errorf("connecting: %w", simplifyError(err))
 	}
@@ -60,9 +63,6 @@ func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) er
 		if _, err := io.WriteString(conn, header); err != nil {
 			return fmt.Errorf("sending the PROXY header: %w", simplifyError(err))
 		}
-	}
-	if c.Kind == lb.CheckTCP {
-		return nil
 	}
 	err := probeProtocol(conn, address, c)
 	if err == nil || !c.Lenient || IsLocalError(err) || errors.Is(err, errTimedOut) {

@@ -68,23 +68,40 @@ func TestHTTPCheckSendsProxyHeader(t *testing.T) {
 		})
 	}
 	addr := echo(t).(*net.TCPAddr).AddrPort()
-	err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: 3}})
+	err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckHTTP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: 3}})
 	if errorText(err) != "unsupported PROXY protocol version 3" {
 		t.Error(err)
 	}
 }
 
-func TestTCPCheckSendsProxyHeader(t *testing.T) {
-	got := make(chan string, 1)
+func TestApplicationDoesNotSeeTCPCheck(t *testing.T) {
+	const checks = 50
+	var unmarked int
+	marked := make(chan struct{})
 	addr := listen(t, "127.0.0.1:0", func(c net.Conn) {
-		line, _ := bufio.NewReader(c).ReadString('\n')
-		got <- line
+		if line, _ := bufio.NewReader(c).ReadString('\n'); line == "last\n" {
+			close(marked)
+		} else {
+			unmarked++
+		}
 	})
-	if err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: 1}}); err != nil {
+
+	for i := range checks {
+		check := lb.Check{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: i % 2}
+		if err := runProbe(lb.Probe{Address: addr.Addr(), Check: check}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	last, err := net.Dial("tcp", addr.String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	if line := <-got; line != "PROXY UNKNOWN\r\n" {
-		t.Errorf("got %q, want a PROXY UNKNOWN header", line)
+	defer last.Close()
+	io.WriteString(last, "last\n")
+
+	// The machine can stall for 200 ms during one check.
+	if <-marked; unmarked > 1 {
+		t.Errorf("the application accepted %d of %d checks", unmarked, checks)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/tunnel/userspace"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
@@ -23,7 +24,7 @@ const (
 	disconnectedAfter = 5 * time.Second
 
 	greetInterval = 400 * time.Millisecond
-	// resolveInterval gives each address of a name the time for one handshake.
+	// resolveInterval gives each endpoint the time for one handshake.
 	resolveInterval = 6 * time.Second
 	resolveTimeout  = 15 * time.Second
 	// newPortAfter ends a broken NAT mapping, which the retries would keep alive.
@@ -35,7 +36,7 @@ type proxy struct {
 	tunnel.Proxy
 	// active is the key in use, which gets the proxy's addresses.
 	active   tunnel.Key
-	received map[tunnel.Key]uint64
+	received map[tunnel.Key]userspace.PeerState
 
 	request                   ping.Request
 	pinged, greeted, lookedUp time.Time
@@ -44,13 +45,45 @@ type proxy struct {
 	phase float64
 
 	resolving bool
-	lookups   int
+	// lookups counts the attempts since the last ping.
+	lookups int
+	// lastWorking is the endpoint from which the last ping came. hostHasWorked is true if HostEndpoint ever was.
+	lastWorking   netip.AddrPort
+	hostHasWorked bool
 	// resolved is the result of the last lookup, and applied is what the peers have.
 	resolved, applied *net.UDPAddr
 }
 
 func (p *proxy) overdue(now time.Time) time.Duration {
 	return now.Sub(p.pinged.Add(p.request.Interval))
+}
+
+// attempts returns the order in which to try a proxy's endpoints. entries are the addresses of Endpoint.
+//
+// The proxy's own host comes first, unless it has never answered while an entry has. The endpoint that worked last
+// gets a further attempt before the others do, because most outages end where they began.
+func (p *proxy) attempts(entries []netip.AddrPort) []netip.AddrPort {
+	host, err := netip.ParseAddrPort(p.HostEndpoint)
+	if err != nil || host.Addr().Zone() != "" {
+		return entries
+	}
+
+	all := append([]netip.AddrPort{host}, entries...)
+	if !slices.Contains(all, p.lastWorking) {
+		return all
+	}
+	first := p.lastWorking
+	if p.hostHasWorked {
+		first = host
+	}
+	others := slices.DeleteFunc(all, func(a netip.AddrPort) bool { return a == first || a == p.lastWorking })
+	return append([]netip.AddrPort{first, p.lastWorking}, others...)
+}
+
+// recordEndpoint notes where the proxy's pings come from.
+func (p *proxy) recordEndpoint(source netip.AddrPort) {
+	p.lastWorking = netip.AddrPortFrom(source.Addr().Unmap(), source.Port())
+	p.hostHasWorked = p.hostHasWorked || p.lastWorking.String() == p.HostEndpoint
 }
 
 func (p *proxy) route() wgtypes.PeerConfig {
@@ -62,10 +95,10 @@ func (p *proxy) route() wgtypes.PeerConfig {
 }
 
 // follow activates another key if that has authenticated something, and reports whether it did.
-func (p *proxy) follow(received map[tunnel.Key]uint64) bool {
+func (p *proxy) follow(received map[tunnel.Key]userspace.PeerState) bool {
 	previous := p.active
 	for _, key := range p.Keys {
-		if key != previous && received[key] > p.received[key] {
+		if key != previous && received[key].Received > p.received[key].Received {
 			p.active = key
 		}
 	}
@@ -96,10 +129,18 @@ func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig
 		} else {
 			c.metrics.connected.WithLabelValues(spec.Name).Set(0)
 		}
+		// A new HostEndpoint alone interrupts no tunnel, because the host may be unreachable.
 		if spec.Endpoint != p.Endpoint {
 			p.lookedUp, p.lookups = time.Time{}, 0
+			p.lastWorking = netip.AddrPort{}
+		}
+		if spec.HostEndpoint != p.HostEndpoint {
+			p.hostHasWorked = false
 		}
 		if !slices.Equal(spec.Keys, p.Keys) {
+			if p.lastWorking.IsValid() { // WireGuard may have followed the proxy to another endpoint.
+				p.resolved = net.UDPAddrFromAddrPort(p.lastWorking)
+			}
 			p.applied = nil
 		}
 		if !slices.Contains(spec.Keys, p.active) {
@@ -129,7 +170,7 @@ func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig
 func (c *Connector) maintain(ctx context.Context) error {
 	c.deviceMu.Lock()
 	defer c.deviceMu.Unlock()
-	received, err := c.device.Received()
+	received, err := c.device.Peers()
 	if err != nil {
 		return err
 	}
@@ -161,7 +202,7 @@ type repairPlan struct {
 	handshakes []tunnel.Key
 }
 
-func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]uint64, now time.Time) (plan repairPlan) {
+func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]userspace.PeerState, now time.Time) (plan repairPlan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now.Sub(c.portUsable) > newPortAfter {
@@ -176,6 +217,10 @@ func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]uint64, no
 		if !p.resolving && (p.lookedUp.IsZero() || silent && now.Sub(p.lookedUp) > resolveInterval) {
 			p.resolving, p.lookedUp = true, now
 			go c.resolve(ctx, p, p.Endpoint)
+		}
+
+		if overdue < 0 && p.applied == p.resolved && p.pinged.After(p.lookedUp) {
+			p.recordEndpoint(received[p.active].Endpoint)
 		}
 
 		changed := p.follow(received)
@@ -206,7 +251,7 @@ func (c *Connector) setConnected(p *proxy, connected bool) {
 	}
 	p.connected = connected
 	if connected {
-		c.logger.Info("connected to a proxy", "proxy", p.Name, "endpoint", p.Endpoint)
+		c.logger.Info("connected to a proxy", "proxy", p.Name, "endpoint", p.received[p.active].Endpoint.String())
 		c.metrics.connected.WithLabelValues(p.Name).Set(1)
 	} else {
 		c.logger.Warn("a proxy's pings have stopped", "proxy", p.Name, "endpoint", p.Endpoint)
@@ -224,8 +269,8 @@ func (c *Connector) resolve(ctx context.Context, p *proxy, endpoint string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.resolving = false
-	if len(addresses) > 0 && endpoint == p.Endpoint {
-		p.resolved = net.UDPAddrFromAddrPort(addresses[p.lookups%len(addresses)])
+	if attempts := p.attempts(addresses); len(attempts) > 0 && endpoint == p.Endpoint {
+		p.resolved = net.UDPAddrFromAddrPort(attempts[p.lookups%len(attempts)])
 		p.lookups++
 	}
 	wake.Signal(c.wakeup)

@@ -30,6 +30,9 @@ const (
 	maxHandshakes = 2048
 	maxRequests   = 2 * maxHandshakes
 
+	// maxHold is how long a target's handshake waits for that of the client. Linux completes it after 200 ms.
+	maxHold = 100 * time.Millisecond
+
 	dialTimeout      = 5 * time.Second
 	handshakeTimeout = 5 * time.Second
 	keepaliveCount   = 4
@@ -51,7 +54,8 @@ type gate struct {
 type order int
 
 const (
-	// dialFirst answers a SYN only after the target has, so that health checks test the target.
+	// dialFirst answers a SYN only after the target has, so that health checks test the target. The target's
+	// handshake completes only after the client's, so that the application sees no health check.
 	dialFirst order = iota
 	// answerFirst lets real clients pass a SYN flood, once the target has shown that it listens.
 	answerFirst
@@ -118,7 +122,6 @@ func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 	defer f.releaseGate(target, g)
 
 	r := &relay{forwarder: f}
-	var err error
 	switch g.enter() {
 	case ignore:
 		f.metrics.overLimit.Inc()
@@ -126,30 +129,24 @@ func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 		return
 	case dialFirst:
 		defer func() { <-g.slots }()
-		r.target, err = f.dial(target)
+		halfOpen, err := f.dial(target)
 		if err != nil {
 			request.Complete(true)
 			return
 		}
 		g.accepted.Add(1)
 		defer g.accepted.Add(-1)
+
+		release := time.AfterFunc(maxHold, func() { f.abandon(halfOpen) })
 		r.client = f.answer(request, &r.events)
-		if r.client == nil {
-			reset(r.target)
-			f.open.Add(-1)
-			return
+		if release.Stop() {
+			r.target = halfOpen
 		}
 	case answerFirst:
 		r.client = f.answer(request, &r.events)
-		if r.client == nil {
-			return
-		}
-		r.target, err = f.dial(target)
-		if err != nil {
-			r.client.Abort()
-			r.client.Close()
-			return
-		}
+	}
+	if !f.connectTarget(r, target) {
+		return
 	}
 
 	// A new goroutine has a smaller stack.
@@ -159,6 +156,35 @@ func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 		f.metrics.connections.Dec()
 		f.open.Add(-1)
 	}()
+}
+
+// connectTarget completes the connection to the target once the client's handshake has ended. It returns
+// false if either side has failed, and then leaves nothing open.
+func (f *tcpForwarder) connectTarget(r *relay, target netip.AddrPort) bool {
+	if r.client == nil {
+		if r.target != nil {
+			f.abandon(r.target)
+		}
+		return false
+	}
+
+	if r.target == nil {
+		conn, err := f.dial(target)
+		if err != nil {
+			r.client.Abort()
+			r.client.Close()
+			return false
+		}
+		r.target = conn
+	}
+	completeHandshake(r.target)
+	return true
+}
+
+// abandon resets a connection from dial that no relay uses.
+func (f *tcpForwarder) abandon(conn *net.TCPConn) {
+	reset(conn)
+	f.open.Add(-1)
 }
 
 func (f *tcpForwarder) find(alias netip.AddrPort) (netip.AddrPort, bool) {
@@ -224,7 +250,7 @@ func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queu
 	return client
 }
 
-// dial counts the connection in f.open if it succeeds.
+// dial returns a connection that needs completeHandshake, and counts it in f.open.
 func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
 	if f.open.Add(1) > f.limit {
 		f.open.Add(-1)
@@ -267,7 +293,15 @@ func setSocketOptions(_, _ string, socket syscall.RawConn) error {
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, receiveBuffer)
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0) // See completeHandshake.
 	})
+}
+
+// completeHandshake sends the final ACK that setSocketOptions has held back. Servers that speak first wait for it.
+func completeHandshake(conn *net.TCPConn) {
+	if socket, err := conn.SyscallConn(); err == nil {
+		_ = socket.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
+	}
 }
 
 func reset(conn *net.TCPConn) {

@@ -79,7 +79,7 @@ func (s *State) Config(lane int) tunnel.ConnectorConfig {
 			continue
 		}
 
-		proxy := tunnel.Proxy{Name: peer.Name, Address: address, Endpoint: peer.Endpoint}
+		proxy := tunnel.Proxy{Name: peer.Name, Address: address, Endpoint: peer.Endpoint, HostEndpoint: peer.HostEndpoint}
 		for _, text := range []string{peer.Keys.Current, peer.Keys.Next} {
 			if key, err := wgtypes.ParseKey(text); err == nil {
 				proxy.Keys = append(proxy.Keys, key)

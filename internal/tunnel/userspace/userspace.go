@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -68,26 +69,40 @@ func (d *Device) Configure(config wgtypes.Config) error {
 	return d.IpcSet(b.String())
 }
 
-// Received returns the number of authenticated bytes from each peer.
-func (d *Device) Received() (map[wgtypes.Key]uint64, error) {
+// PeerState describes what has arrived from a peer.
+type PeerState struct {
+	// Received is the number of authenticated bytes.
+	Received uint64
+	// Endpoint is the source of the last authenticated packet, unless Configure has replaced it since.
+	Endpoint netip.AddrPort
+}
+
+// Peers returns the state of each peer.
+func (d *Device) Peers() (map[wgtypes.Key]PeerState, error) {
 	dump, err := d.IpcGet()
 	if err != nil {
 		return nil, err
 	}
-	received := map[wgtypes.Key]uint64{}
+
+	peers := map[wgtypes.Key]PeerState{}
 	var key wgtypes.Key
 	for line := range strings.SplitSeq(dump, "\n") {
+		peer := peers[key]
 		switch name, value, _ := strings.Cut(line, "="); name {
 		case "public_key":
 			_, err = hex.Decode(key[:], []byte(value))
 		case "rx_bytes":
-			received[key], err = strconv.ParseUint(value, 10, 64)
+			peer.Received, err = strconv.ParseUint(value, 10, 64)
+			peers[key] = peer
+		case "endpoint":
+			peer.Endpoint, err = netip.ParseAddrPort(value)
+			peers[key] = peer
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return received, nil
+	return peers, nil
 }
 
 // backlog slows a reader down while wireguard-go holds many of its packets. Each takes 64 KiB there,

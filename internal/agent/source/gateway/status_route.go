@@ -73,8 +73,8 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 	}
 
 	warning := firstProblem(b.warning, b.targetProblem(), hubWarning, b.nodePortBypass())
-	if hubWarning != nil &&
-		(hubWarning.Reason == clusterv1.ReasonConnectionsFailing || hubWarning.Reason == clusterv1.ReasonBackendFailing) {
+	urgent := []string{clusterv1.ReasonConnectionsFailing, clusterv1.ReasonBackendFailing, v1alpha1.ReasonLeaseExpired}
+	if hubWarning != nil && slices.Contains(urgent, hubWarning.Reason) {
 		warning = hubWarning
 	}
 	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)

@@ -107,12 +107,24 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 
 func (w *Desired) setOptions(s *v1.Service) {
 	w.setAffinity(s)
+	w.setProbes(s)
 	w.Spec.DrainTimeout = w.timeout(s, v1alpha1.AnnotationDrainTimeout)
 	w.Spec.IdleTimeout = w.timeout(s, v1alpha1.AnnotationIdleTimeout)
 	w.setSourceRanges(s)
 	w.setProxyProtocol(s)
 	w.enforceLimits(s)
 	w.setProxyProtocolPorts(s)
+}
+
+func (w *Desired) setProbes(s *v1.Service) {
+	switch value := s.Annotations[v1alpha1.AnnotationProbes]; value {
+	case "", "true":
+	case "false":
+		w.Annotations[v1alpha1.AnnotationProbes] = value
+	default:
+		w.addWarning("metadata.annotations["+v1alpha1.AnnotationProbes+"]", clusterv1.ReasonInvalid,
+			fmt.Sprintf("ignoring the value %.20q; use true or false", value))
+	}
 }
 
 // setIPFamilies copies the Service's IP families to the LoadBalancer, because the Service's node

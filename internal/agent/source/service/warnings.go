@@ -41,6 +41,7 @@ var knownAnnotations = slices.Concat(lbaddress.Annotations(), []string{
 	v1alpha1.AnnotationLoadBalancer,
 	v1alpha1.AnnotationMultiCluster,
 	v1alpha1.AnnotationProbeDirect,
+	v1alpha1.AnnotationProbes,
 	v1alpha1.AnnotationProxyProtocol,
 	v1alpha1.AnnotationProxyProtocolPorts,
 	v1alpha1.AnnotationPublishedAddresses,
