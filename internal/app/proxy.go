@@ -142,12 +142,12 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	})
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	trafficMonitor := monitor.New(monitor.Options{
-		Name:      o.Name,
-		Probe:     health.CheckOnce,
-		Dataplane: dp,
-		HTTP:      routes,
-		Logger:    log,
-		Registry:  registry,
+		Name:     o.Name,
+		Probe:    health.CheckOnce,
+		Layer4:   monitor.EvidenceOf(dp),
+		HTTP:     monitor.Evidence{Dials: routes, Limits: routes},
+		Logger:   log,
+		Registry: registry,
 	})
 	tenantTunnels := o.newTunnels(checker, trafficMonitor, registry)
 	logs := &tunnels.Logs{Source: routes}

@@ -69,7 +69,8 @@ func (o *ProxyOptions) newTunnels(checker *health.Checker, m *monitor.Monitor, r
 				Changed:    changed,
 			})
 		},
-		Recheck: checker.Recheck,
+		Recheck:      checker.Recheck,
+		SetReachable: m.SetTunnels,
 		SetConnecting: func(tenants []lb.TenantID) {
 			m.SetConnecting(tenants)
 			if len(tenants) == 0 && o.Tunnel.settled != nil {

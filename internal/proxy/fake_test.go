@@ -313,7 +313,7 @@ func (w *fixture) newProcess(stateDir string) {
 		w.configure(&o)
 	}
 	if w.probe != nil {
-		o.Monitor = monitor.New(monitor.Options{Name: o.Name, Probe: w.probe, Dataplane: o.Dataplane, HTTP: o.HTTP, Logger: o.Logger})
+		o.Monitor = monitor.New(monitor.Options{Name: o.Name, Probe: w.probe, Layer4: monitor.EvidenceOf(o.Dataplane), Logger: o.Logger})
 	}
 	w.proxy = New(o)
 	w.proxy.o.env.Listen = nil // A real socket would stop the clock of the synctest bubble.

@@ -73,6 +73,8 @@ type loop struct {
 	observeDirty bool
 	// diagnosed holds the last problems that the monitor found.
 	diagnosed map[lb.ObjectRef]lb.Problem
+	// repairErr is why the proxy cannot restore its rules or addresses, or nil.
+	repairErr error
 }
 
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
@@ -264,6 +266,7 @@ func (l *loop) newUpdate(self watch.SelfState) report.Update {
 		Frozen:          l.store.Frozen(),
 		Generation:      l.store.Generation(),
 		Epoch:           l.store.Epoch(),
+		RepairError:     l.repairErr,
 	}
 	update := report.Update{State: state, Health: l.health.dirty}
 	if state.FromHub {

@@ -53,12 +53,12 @@ func (p *Proxy) startAnnouncer() (stop func(Exit)) {
 	return p.o.Announcer.Start(p.HubTrusted)
 }
 
-// announce passes the queued frontends and the current state to the announcer. At startup, it waits for the
-// first HTTP update, because the peers would take over the addresses that this proxy does not serve yet.
+// announce passes the current state to the monitor, and then with the queued frontends to the announcer. At
+// startup, it waits for the first HTTP update, because the peers would take over the addresses that this proxy
+// does not serve yet.
 func (l *loop) announce() {
 	if l.o.Announcer == nil {
 		l.queue.takeUnannounced() // Discard them.
-		return
 	}
 	if !l.ready.Load() {
 		return
@@ -67,6 +67,14 @@ func (l *loop) announce() {
 	state := *l.state
 	state.Rejected = slices.Concat(state.Rejected, l.queue.unservedHTTPPorts(l.http.problems, l.unconfirmed))
 	state.Rejected = slices.DeleteFunc(state.Rejected, func(p lb.Problem) bool { return p.Effect == lb.Degraded }) // These ports are served.
+	if l.o.Monitor != nil {
+		l.o.Monitor.SetState(state.Fitness(), state.FromHub)
+		l.o.Monitor.Update(state.Config, state.Rejected)
+	}
+	if l.o.Announcer == nil {
+		return
+	}
+
 	state.Observation = state.Observation.Add(l.observeHTTP())
 	versions := state.Versions
 	if !state.FromHub {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 
@@ -17,17 +16,6 @@ func (l *loop) diagnose(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		}
-
-		var config *lb.Config
-		if !l.do(ctx, func() { config = l.layer4.applied }) {
-			return
-		}
-		if config == nil {
-			continue
-		}
-		if l.o.Announcer == nil { // An announcer passes on every change at once.
-			l.o.Monitor.Update(config, nil)
 		}
 
 		problems := l.o.Monitor.Diagnose(l.o.Checker.Slowed())

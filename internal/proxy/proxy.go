@@ -106,7 +106,7 @@ type Options struct {
 	// HTTP is the layer 7 data plane. If it is nil, HTTP frontends are ignored.
 	HTTP    dataplane.HTTP
 	Checker Checker
-	// Monitor finds the LoadBalancers and Routes that cannot carry traffic. The Announcer must use the same one.
+	// Monitor judges whether the proxy can serve its addresses. The Announcer must use the same one.
 	Monitor *monitor.Monitor
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Resolver
@@ -192,6 +192,10 @@ func (p *Proxy) load() *loop {
 		p.inbox.RestoreIdentity(saved.Identity())
 		writer.Resume(saved)
 	}
+	var monitor report.Monitor
+	if o.Monitor != nil {
+		monitor = o.Monitor
+	}
 	r := report.New(report.Options{
 		Name:      o.Name,
 		Pool:      o.Pool,
@@ -205,6 +209,7 @@ func (p *Proxy) load() *loop {
 		Names:     o.Names,
 		Announcer: o.Announcer,
 		Tunnels:   o.Tunnels,
+		Monitor:   monitor,
 		Logger:    o.Logger,
 		Metrics:   o.Metrics.reporter,
 		Jitter:    o.env.Jitter,

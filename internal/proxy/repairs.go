@@ -5,12 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 const repairPollInterval = time.Second
 
-// watchRepairs passes failed repairs to the reporter. It keeps the first error until all repairs succeed,
+// watchRepairs publishes failed repairs. It keeps the first error until all repairs succeed,
 // so that changing messages cause no further status updates.
 func (l *loop) watchRepairs(ctx context.Context) {
 	wasFailing := false
@@ -21,8 +23,20 @@ func (l *loop) watchRepairs(ctx context.Context) {
 		}
 
 		if isFailing := err != nil; isFailing != wasFailing {
-			l.reporter.SetRepairError(err)
+			l.do(ctx, func() { l.setRepairError(err) })
 			wasFailing = isFailing
 		}
 	}
+}
+
+func (l *loop) setRepairError(err error) {
+	l.repairErr = err
+	if l.state == nil {
+		return
+	}
+
+	next := *l.state
+	next.RepairError = err
+	l.state = &next
+	l.publish(report.Update{State: l.state, Lazy: true}, lb.Changes{})
 }

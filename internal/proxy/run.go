@@ -84,7 +84,7 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 	go p.o.Source.Watch(ctx, p.inbox, p.self)
 	go p.verifier.Run(ctx)
 	if p.o.Monitor != nil {
-		go p.o.Monitor.Run(ctx)
+		go p.o.Monitor.Run(ctx, func() { wake.Signal(p.self.WakeReporter) })
 		go l.diagnose(ctx)
 	}
 	if p.o.LocalAddresses != nil {

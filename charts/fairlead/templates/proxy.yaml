@@ -33,6 +33,8 @@ rules:
 {{- $container := first $pod.containers }}
 {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "tun" "hostPath" (dict "path" "/dev/net/tun" "type" "CharDevice"))) }}
 {{- $_ = set $container "volumeMounts" (append $container.volumeMounts (dict "name" "tun" "mountPath" "/dev/net/tun")) }}
+{{- /* The proxy's process now carries the tunnels' packets, like a connector. */}}
+{{- if not .Values.proxy.resources }}{{ $_ = set $container.resources.requests "cpu" "500m" }}{{ end }}
 {{- end }}
 ---
 {{ toYaml $proxy }}

@@ -42,6 +42,7 @@ func HealthOf(o *Objects, v *proxystate.Proxy) *ProxyHealth {
 
 	pool := ProxyViews(o, v.Pool)
 	h.addAnnouncement(p, pool)
+	h.addOutdone(v, pool)
 	h.addFailures(o, v.OwnFailures(pool))
 	h.addCutOff(o, v, pool)
 	return h
@@ -98,6 +99,21 @@ func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*proxystate.Prox
 	if s.State == output.Broken {
 		h.affectsAll = true
 	}
+}
+
+// addOutdone reports the external load balancers that the proxy leaves, as addAnnouncement does for announced addresses.
+func (h *ProxyHealth) addOutdone(v *proxystate.Proxy, pool []*proxystate.Proxy) {
+	addresses := v.OutdoneAddresses(pool)
+	if len(addresses) == 0 || h.State == output.Broken {
+		return
+	}
+
+	message := "the proxy leaves " + output.Count(len(addresses), "external load balancer") + " to its peers"
+	if cause := v.Verdict().Addresses[addresses[0]].Cause; cause != "" {
+		message += ": " + cause
+	}
+	h.add(output.Stage{State: output.Broken, Reason: v1alpha1.ReasonAddressesYielded, Message: message, Fix: output.Fix(v1alpha1.ReasonAddressesYielded)})
+	h.affectsAll = true
 }
 
 // addFailures describes one example of each reason.

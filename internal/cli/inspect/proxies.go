@@ -63,7 +63,7 @@ func ProxyState(o *Objects, v *proxystate.Proxy) (output.State, string, *metav1.
 		return output.Warning, fmt.Sprintf("serving its last configuration until the hub has recovered: %s: %s", c.Reason, c.Message), &c.LastTransitionTime
 	case !v.Reported && isDecommissioning(p):
 		return output.Waiting, "decommissioning: draining open connections", nil
-	case !v.Reported:
+	case !v.Reported && (v.Loading || v.NotReady == ""):
 		return output.Waiting, "starting: no configuration applied yet", nil
 	}
 	// Unknown is the manager's mark for an expired Lease, which the proxy has renewed since.

@@ -11,9 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A decommissioning proxy and a starting proxy have the same phase but different descriptions.
-func TestProxyStateDecommissioning(t *testing.T) {
-	for reason, wantText := range map[string]string{"Decommissioning": "decommissioning", "Starting": "starting"} {
+func TestProxyStateTellsStartingProxiesApart(t *testing.T) {
+	const fullDisk = "CheckpointWriteFailed"
+	for reason, wantText := range map[string]string{"Decommissioning": "decommissioning", "Starting": "starting", fullDisk: fullDisk} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{
@@ -23,7 +23,7 @@ func TestProxyStateDecommissioning(t *testing.T) {
 		o := &Objects{Now: now, Proxies: []*v1alpha1.Proxy{p}, Leases: []*coordinationv1.Lease{{
 			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed},
 		}}}
-		if state, text, _ := ProxyState(o, ProxyView(o, p)); state != output.Waiting || !strings.HasPrefix(text, wantText) {
+		if state, text, _ := ProxyState(o, ProxyView(o, p)); (state == output.Broken) != (reason == fullDisk) || !strings.HasPrefix(text, wantText) {
 			t.Errorf("%s: %v, %s", reason, state, text)
 		}
 	}

@@ -76,7 +76,7 @@ func proxyLine(p *v1alpha1.Proxy, view *proxystate.Proxy, h *inspect.ProxyHealth
 	}
 	if view.Fenced {
 		line.Text = "fenced"
-	} else if view.Serving() && view.NotReady != "" {
+	} else if h.State == output.Broken && view.Live && view.NotReady != "" {
 		line.Text = view.NotReady
 	}
 	if !view.Serving() {

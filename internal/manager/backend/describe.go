@@ -180,6 +180,7 @@ func degraded(req *Request, b Status) (reason, message string) {
 	passive := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
 	failingPods := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonBackendFailing })
 	unreachable := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) })
+	skipped := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == v1alpha1.ReasonLeaseExpired })
 	switch failure := trafficFailure(req, b); {
 	case unreachable >= 0 && !translate.ForService(req.LoadBalancer): // Nothing may hide this before a Cluster gets its endpoint.
 		p := b.Ignored[unreachable]
@@ -197,6 +198,8 @@ func degraded(req *Request, b Status) (reason, message string) {
 		return b.AddressProblem.Reason, b.AddressProblem.Message
 	case req.Resolved != "" && syncProblem.Reason != "":
 		return syncProblem.Reason, syncProblem.Message
+	case skipped >= 0:
+		return b.Ignored[skipped].Reason, b.Ignored[skipped].Message
 	case passive >= 0: // Clients can forge this, so it must not hide the reasons above, which controllers act on.
 		p := b.Ignored[passive]
 		return p.Reason, p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)

@@ -15,7 +15,7 @@
 //
 //	routeTable         the routes, their frontends, and the protocol that announces each
 //	duplicateDetector  the probes for other hosts that answer for a layer 2 address
-//	faultTracker       the monitor's findings, and the addresses that are yielded because of them
+//	faultTracker       the monitor's verdict, and the addresses that are yielded because of it
 //	hostLinks          the host's links, and the choice of a link for each route
 //	subnetSet          the subnets in use, each with its group, responder and relay ring
 //	heartbeatSocket    the UDP socket that all groups share
@@ -68,9 +68,8 @@ type Peer struct {
 // Dataplane describes the data plane after an update.
 type Dataplane struct {
 	Version membership.Version
-	// Stopped is true if the proxy is fenced. Failing is true if the data plane cannot apply its
-	// configuration.
-	Stopped, Failing bool
+	// Stopped is true if the proxy is fenced.
+	Stopped bool
 	// Rejected lists the frontends that the data plane does not serve.
 	Rejected []lb.Problem
 	// Closing lists the removed frontends that still have connections.

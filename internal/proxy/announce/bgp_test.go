@@ -103,7 +103,7 @@ func TestRouteIsLeftOnlyToPeerWithSession(t *testing.T) {
 	causes := map[string]func(*node){
 		"draining": func(n *node) { n.draining = true },
 		"degraded": func(n *node) {
-			n.dataplane.Failing = true
+			n.fitness = v1alpha1.ProxyFailing
 			n.reportDataplane()
 		},
 		"yielding": func(n *node) { n.findings[remoteAddress] = faults(1, 1) },
@@ -162,7 +162,7 @@ func TestFittestProxyWithSessionAdvertises(t *testing.T) {
 		l.start(viaBGP(remoteAddress), viaLayer2(address4))
 
 		a.draining = true
-		b.dataplane.Failing = true
+		b.fitness = v1alpha1.ProxyFailing
 		b.reportDataplane()
 		l.settle()
 		l.expectAdvertising("b c", remoteAddress)
@@ -175,11 +175,12 @@ func TestUnfitProxyWithdrawsRoutes(t *testing.T) {
 	cases := []struct {
 		name, router string
 		dataplane    Dataplane
+		fitness      v1alpha1.ProxyFitness
 	}{
-		{"failing", localRouter, Dataplane{Failing: true}},
-		{"fenced", localRouter, Dataplane{Stopped: true}},
-		{"fenced without heartbeats", remoteRouter, Dataplane{Stopped: true}},
-		{"rejected without heartbeats", remoteRouter, Dataplane{Rejected: rejected}},
+		{"failing", localRouter, Dataplane{}, v1alpha1.ProxyFailing},
+		{"fenced", localRouter, Dataplane{Stopped: true}, v1alpha1.ProxyFit},
+		{"fenced without heartbeats", remoteRouter, Dataplane{Stopped: true}, v1alpha1.ProxyFit},
+		{"rejected without heartbeats", remoteRouter, Dataplane{Rejected: rejected}, v1alpha1.ProxyFit},
 	}
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
@@ -188,7 +189,7 @@ func TestUnfitProxyWithdrawsRoutes(t *testing.T) {
 				l.pool.BGP = peerWith(tc.router)
 				l.start(viaBGP(remoteAddress))
 
-				a.dataplane = tc.dataplane
+				a.dataplane, a.fitness = tc.dataplane, tc.fitness
 				a.reportDataplane()
 				l.settle()
 				l.expectAdvertising("b c", remoteAddress)

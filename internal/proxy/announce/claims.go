@@ -37,19 +37,25 @@ func (s *subnet) claim() membership.Claim {
 	return s.group.Claim()
 }
 
-// claimProblem describes the first claim with the given verdict, which is Followed or Ignored.
-func (set *subnetSet) claimProblem(verdict membership.Verdict) Problem {
+// claimProblem describes the first claim with the given reaction, which is Followed or Ignored.
+func (set *subnetSet) claimProblem(reaction membership.Reaction) Problem {
 	for _, s := range set.all {
 		claim := s.claim()
-		if claim.Verdict != verdict {
+		if claim.Reaction != reaction {
 			continue
+		}
+
+		if claim.Kind == membership.ClaimHasHub {
+			return problemf(v1alpha1.ReasonYieldedToPeer,
+				"this proxy has lost the hub and proxy %s has not, so this proxy leaves its addresses to the others; "+
+					"restore this proxy's access to the hub", claim.Peer)
 		}
 
 		statement := "that this proxy is fenced"
 		if claim.Kind == membership.ClaimOutdated {
 			statement = "that it has newer addresses"
 		}
-		if verdict == membership.Followed {
+		if reaction == membership.Followed {
 			return problemf(v1alpha1.ReasonYieldedToPeer,
 				"proxy %s says %s, and the hub does not refute that, so this proxy leaves its addresses to the others; "+
 					"restore this proxy's access to the hub",

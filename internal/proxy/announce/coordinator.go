@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
@@ -124,6 +125,14 @@ func (c *Coordinator) Status() *Status { return c.status.latest.Load() }
 
 // Changed is signaled when the result of Status changes.
 func (c *Coordinator) Changed() <-chan struct{} { return c.status.changed }
+
+// Announces reports whether this proxy attracts traffic for an address.
+func (c *Coordinator) Announces(a netip.Addr) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return slices.ContainsFunc(c.routes.routesOf(a), func(r *route) bool { return r.protocol != nil })
+}
 
 // Configure replaces the configuration, which must not be modified afterwards.
 func (c *Coordinator) Configure(config *Config) {
@@ -407,6 +416,7 @@ func (c *Coordinator) localState() membership.Local {
 		ForwardsInKernel: c.options.ForwardsInKernel,
 		Digest:           c.routes.digest,
 		Version:          c.dataplane.Version,
+		Contact:          c.faults.verdict.Contact,
 		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
 		AwaitsFlows:      c.flows.awaitsFlows(c.subnets.all),
 	}
@@ -418,7 +428,7 @@ func (c *Coordinator) localStatus() membership.Status {
 		return membership.Stopped
 	case c.config.Draining || c.restarting:
 		return membership.Draining
-	case c.dataplane.Failing:
+	case c.faults.verdict.Fitness == v1alpha1.ProxyFailing:
 		return membership.Degraded
 	default:
 		return membership.Ready

@@ -284,7 +284,7 @@ func TestFailingDataplaneYieldsOnlyToHealthierProxy(t *testing.T) {
 		b := l.add("b")
 		l.start(manyFrontends()...)
 
-		a.dataplane.Failing = true
+		a.fitness = v1alpha1.ProxyFailing
 		a.reportDataplane()
 		l.settle()
 		l.expectSharedBy(b)
@@ -294,7 +294,7 @@ func TestFailingDataplaneYieldsOnlyToHealthierProxy(t *testing.T) {
 		l.expectSharedBy(a)
 
 		b.draining = false
-		b.dataplane.Failing = true
+		b.fitness = v1alpha1.ProxyFailing
 		b.reportDataplane()
 		l.settle()
 		l.expectSharedBy(a, b)

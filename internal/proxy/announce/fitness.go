@@ -7,8 +7,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 
 // yieldGrace is how long a proxy must yield an address because of a fault before that is reported.
@@ -16,17 +16,16 @@ const yieldGrace = 10 * time.Second
 
 // Fitness has the methods of monitor.Monitor that a Coordinator uses. They must not block.
 type Fitness interface {
-	Assess() (findings map[netip.Addr]monitor.Finding, changed bool)
+	Assess() (_ verdict.Verdict, addressesChanged bool)
 	Confirm(netip.Addr) bool
 	TestAll()
 	HasPort(netip.AddrPort) bool
 }
 
-// faultTracker owns the monitor's findings, and records which addresses this proxy yields because of
-// them. Coordinator.mu guards it.
+// faultTracker owns the monitor's verdict, and records which addresses this proxy yields because of
+// it. Coordinator.mu guards it.
 type faultTracker struct {
-	// findings describes the addresses with faults, other than those in routeTable.failed.
-	findings map[netip.Addr]monitor.Finding
+	verdict verdict.Verdict
 	// yieldedSince holds the addresses in findings that this proxy yields.
 	yieldedSince map[netip.Addr]time.Time
 	// outdated is true if the subnets need new assessments even if the findings stay the same.
@@ -36,26 +35,23 @@ type faultTracker struct {
 // invalidate makes the next call to refresh return true.
 func (f *faultTracker) invalidate() { f.outdated = true }
 
-// refresh reads the findings, and reports whether the subnets need new assessments.
+// refresh reads the verdict, and reports whether the subnets need new assessments.
 func (f *faultTracker) refresh(fitness Fitness) bool {
-	findings, changed := fitness.Assess()
-	if !changed && !f.outdated {
-		return false
-	}
-
-	f.findings = findings
+	current, changed := fitness.Assess()
+	changed = changed || f.outdated
+	f.verdict = current
 	f.outdated = false
-	return true
+	return changed
 }
 
 // assessmentFor returns the faults of the addresses on a subnet.
 func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.Assessment {
 	assessment := &membership.Assessment{
-		Impaired: map[netip.Addr]membership.Impairment{},
+		Impaired: map[netip.Addr]verdict.Impairment{},
 		Unusable: map[netip.Addr]bool{},
 		Rejected: routes.failed,
 	}
-	for a, finding := range f.findings {
+	for a, finding := range f.verdict.Addresses {
 		if routes.hasRouteOn(s, a) {
 			assessment.Impaired[a] = finding.Impairment
 			assessment.Unusable[a] = finding.Unusable
@@ -69,7 +65,7 @@ func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.
 // addresses that have no working backend on this one.
 func (f *faultTracker) lastResorts(routes *routeTable, config *Config) map[netip.Addr]bool {
 	demoted := map[netip.Addr]bool{}
-	for a, finding := range f.findings {
+	for a, finding := range f.verdict.Addresses {
 		r := routes.all[Route{Address: a, Mode: lb.AnnounceBGP}]
 		if r != nil && finding.Unusable && config.unmonitoredPeerAdvertises(r.subnet) {
 			demoted[a] = true
@@ -90,7 +86,7 @@ func (r *route) isYielded() bool {
 func (f *faultTracker) trackYields(routes *routeTable) {
 	hasOwnFault := func(r *route) bool { return r.isYielded() && r.subnet.group.HasFitterPeer(r.Address) }
 	since := map[netip.Addr]time.Time{}
-	for a := range f.findings {
+	for a := range f.verdict.Addresses {
 		if !slices.ContainsFunc(routes.routesOf(a), hasOwnFault) {
 			continue
 		}
@@ -107,7 +103,7 @@ func (f *faultTracker) trackYields(routes *routeTable) {
 func (f *faultTracker) yieldProblem() Problem {
 	var addresses []netip.Addr
 	for a, since := range f.yieldedSince {
-		if time.Since(since) >= yieldGrace && f.findings[a].Faults > 0 {
+		if time.Since(since) >= yieldGrace && f.verdict.Addresses[a].Faults > 0 {
 			addresses = append(addresses, a)
 		}
 	}
@@ -116,7 +112,7 @@ func (f *faultTracker) yieldProblem() Problem {
 	}
 
 	first := slices.MinFunc(addresses, netip.Addr.Compare)
-	cause := f.findings[first].Cause
+	cause := f.verdict.Addresses[first].Cause
 	if len(addresses) == 1 {
 		return problemf(v1alpha1.ReasonAddressesYielded, "the proxy leaves %s to its peers: %s", first, cause)
 	}
@@ -132,7 +128,7 @@ func (f *faultTracker) describeYields(status *Status, routes *routeTable) {
 		case r.isYielded():
 			status.Yielded[r.Address] = true
 			status.YieldedAddresses = append(status.YieldedAddresses, r.Address.String())
-		case f.findings[r.Address].Faults > 0:
+		case f.verdict.Addresses[r.Address].Faults > 0:
 			status.Yielded[r.Address] = false
 		}
 	}

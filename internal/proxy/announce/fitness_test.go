@@ -10,7 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 
@@ -19,14 +19,19 @@ const returnTime = 7 * time.Second
 
 type fakeFitness struct {
 	node *node
-	last map[netip.Addr]monitor.Finding
+	last map[netip.Addr]verdict.Finding
 }
 
-func (f *fakeFitness) Assess() (map[netip.Addr]monitor.Finding, bool) {
+func (f *fakeFitness) Assess() (verdict.Verdict, bool) {
 	defer f.node.lan.lock()()
 	changed := !maps.Equal(f.last, f.node.findings)
 	f.last = maps.Clone(f.node.findings)
-	return f.last, changed
+
+	v := verdict.Verdict{Fitness: f.node.fitness, Addresses: f.last}
+	if !f.node.renewed.IsZero() {
+		v.Contact = verdict.ContactAfter(time.Since(f.node.renewed))
+	}
+	return v, changed
 }
 
 func (f *fakeFitness) Confirm(a netip.Addr) bool {
@@ -47,8 +52,8 @@ func (f *fakeFitness) TestAll() {
 
 func (*fakeFitness) HasPort(a netip.AddrPort) bool { return a.Port() == 80 }
 
-func faults(count int, margin uint8) monitor.Finding {
-	return monitor.Finding{Impairment: membership.Impairment{Faults: count, Margin: margin}, Cause: "a route is missing"}
+func faults(count int, margin uint8) verdict.Finding {
+	return verdict.Finding{Impairment: verdict.Impairment{Faults: count, Margin: margin}, Cause: "a route is missing"}
 }
 
 // startPair starts two proxies, and returns an address that the first one owns.
@@ -202,7 +207,7 @@ func TestReturningProxyWaitsUntilItServesAddress(t *testing.T) {
 		a.powerOff()
 		l.settle()
 
-		a.findings[address] = monitor.Finding{Impairment: membership.Impairment{Unchecked: 1, Margin: 1}}
+		a.findings[address] = verdict.Finding{Impairment: verdict.Impairment{Unchecked: 1, Margin: 1}}
 		a.powerOn()
 		l.expectOwnerFor(3*time.Second, address, b)
 		l.expectAnswering("a", others...)
@@ -418,11 +423,11 @@ func TestPathTestComparesBothProxies(t *testing.T) {
 }
 
 func TestFaultTrackerReassessesOnlyAfterChange(t *testing.T) {
-	fitness := &fakeFitness{node: &node{lan: &lan{}, findings: map[netip.Addr]monitor.Finding{address4: faults(1, 1)}}}
+	fitness := &fakeFitness{node: &node{lan: &lan{}, findings: map[netip.Addr]verdict.Finding{address4: faults(1, 1)}}}
 	var tracker faultTracker
 
-	if !tracker.refresh(fitness) || tracker.findings[address4].Faults != 1 {
-		t.Errorf("got findings %v, want a new assessment with one fault", tracker.findings)
+	if !tracker.refresh(fitness) || tracker.verdict.Addresses[address4].Faults != 1 {
+		t.Errorf("got findings %v, want a new assessment with one fault", tracker.verdict.Addresses)
 	}
 	if tracker.refresh(fitness) {
 		t.Error("unchanged findings caused a new assessment")

@@ -18,8 +18,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
-	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -62,6 +62,8 @@ type lan struct {
 	// pool and passwords are the settings in the hub. Replace their parts instead of modifying them.
 	pool      v1alpha1.ProxyPoolSpec
 	passwords map[string][]byte
+	// hasLeases makes the proxies renew Leases. Without it, they behave like an earlier version.
+	hasLeases bool
 
 	mu sync.Mutex
 	// foreign holds the addresses of a host that is not a proxy.
@@ -96,8 +98,9 @@ type node struct {
 	forwardsInKernel bool
 	frontends        []*lb.Frontend
 	dataplane        Dataplane
+	fitness          v1alpha1.ProxyFitness
 	// findings are the faults that the node knows. It learns of the unnoticed ones when it tests an address.
-	findings, unnoticed map[netip.Addr]monitor.Finding
+	findings, unnoticed map[netip.Addr]verdict.Finding
 	// arrivals counts the new connections from neighbors.
 	arrivals uint64
 	// exchange is nil unless the data plane shares flows.
@@ -108,6 +111,8 @@ type node struct {
 	reported         v1alpha1.ProxyAnnouncement
 	hubUnreachable   bool
 	config           *Config
+	// renewed is when the running process last renewed its Lease, if lan.hasLeases.
+	renewed time.Time
 }
 
 // simulate runs a test on an empty lan.
@@ -151,8 +156,8 @@ func (l *lan) add(name string) *node {
 		name:      name,
 		key:       key,
 		session:   bgp.Session{Established: true, IPv4: true, IPv6: true},
-		findings:  map[netip.Addr]monitor.Finding{},
-		unnoticed: map[netip.Addr]monitor.Finding{},
+		findings:  map[netip.Addr]verdict.Finding{},
+		unnoticed: map[netip.Addr]verdict.Finding{},
 		faults:    map[operation]error{},
 		tables:    map[netip.Prefix]*relayTable{},
 	}
@@ -206,6 +211,9 @@ func (l *lan) advance(d time.Duration) {
 // syncHub passes each proxy's status to its peers, as package controller does through the hub.
 func (l *lan) syncHub() {
 	for _, n := range l.nodes {
+		if l.hasLeases && n.process != nil && !n.hubUnreachable && time.Since(n.renewed) >= verdict.RenewInterval {
+			n.renewed = time.Now()
+		}
 		if n.process != nil && !n.hubUnreachable && n.status() != nil {
 			n.reported = n.status().ProxyAnnouncement
 			if !n.fenced && n.process.coordinator.Disputed() {
@@ -329,6 +337,7 @@ func (n *node) start() {
 
 	p := n.newProcess()
 	n.process = p
+	n.renewed = time.Time{}
 	if n.config != nil {
 		p.coordinator.Configure(n.config)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 // index describes the ports and backends of one tenant. The tenant decides how long it takes
@@ -19,8 +20,12 @@ type index struct {
 	// sources holds the Snapshots from which backends and pools were built: the tenant's own, and those
 	// with the LoadBalancers of its Routes.
 	sources map[lb.TenantID]*lb.Snapshot
-	// backends covers only the announced addresses.
+	// backends covers the addresses that can move to another proxy: those that are announced, and those in
+	// external, which are behind an external load balancer.
 	backends map[netip.Addr][]backend
+	external map[netip.Addr]bool
+	// entries lists the announced addresses through which connectors reach the proxies.
+	entries []netip.Addr
 	// ports holds the TCP ports, including those for HTTP.
 	ports map[lb.Socket]*port
 	// pools omits the pools without a serving target, which fail on every proxy alike.
@@ -33,21 +38,24 @@ type index struct {
 type tenant struct {
 	*index
 	// findings is nil if it must be recomputed.
-	findings map[netip.Addr]Finding
+	findings map[netip.Addr]verdict.Finding
 
 	// unproven holds the pools that count as unchecked until a test connection has finished.
 	unproven     map[lb.PoolID]bool
 	tests        map[lb.PoolID]*test
 	runningTests int
+	// suspects holds the target of each pool whose last test connection failed. The next test starts with it.
+	suspects map[lb.PoolID]netip.Addr
 	// standInsDue limits how often the tenant's ports cause tests of other ports.
 	standInsDue map[pathKind]time.Time
 }
 
 // backend is the destination of a layer 4 port, or one destination of a Route.
 type backend struct {
-	// port is the zero value for a Route.
+	pools   []lb.PoolID
+	isRoute bool
+	// These fields are not set for a Route.
 	port       lb.Socket
-	pools      []lb.PoolID
 	forwarding lb.Forwarding
 }
 
@@ -68,17 +76,16 @@ type pool struct {
 	added time.Time
 	// example is a target that is not draining.
 	example *lb.Target
-	// announced is true if the pool is behind an announced address.
-	announced bool
+	// movable is true if the pool is behind an address in index.backends.
+	movable bool
 	// hasPathTest is true if a path test can show whether the host's firewall drops the pool's connections.
 	hasPathTest bool
 	// user names a LoadBalancer or Route that uses the pool.
 	user string
 	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
-	whenUnhealthy Finding
-	// acceptsTCP is true if the targets listen on Port with TCP. They expect this version of the PROXY protocol.
-	acceptsTCP    bool
-	proxyProtocol int
+	whenUnhealthy verdict.Finding
+	// acceptsTCP is true if the targets listen on Port with TCP.
+	acceptsTCP bool
 }
 
 // checkedGroup identifies the pools whose targets have the same health.
@@ -132,8 +139,13 @@ func (p *pool) isNew() bool { return time.Since(p.added) < Interval }
 
 // hasUncheckedPort reports whether the health check can pass while the port for the traffic is unreachable.
 func (p *pool) hasUncheckedPort() bool {
-	return p.isChecked() && p.acceptsTCP && p.Port != p.Check.Port
+	return p.isChecked() && p.acceptsTCP && p.Port != p.Check.Port && !p.NoProbes
 }
+
+func (p *pool) isTunneled() bool { return p.example.TunneledAddress.IsValid() }
+
+// isMovable reports whether the verdict decides which proxies get the traffic of a frontend.
+func isMovable(f *lb.Frontend) bool { return f.Announce != "" || len(f.External) > 0 }
 
 // indexTenants returns an index for each tenant. It reuses the previous ones that are still accurate.
 func indexTenants(config *lb.Config, previous map[lb.TenantID]*index) map[lb.TenantID]*index {
@@ -196,7 +208,12 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 		t := m.tenants[id]
 		switch {
 		case t == nil:
-			t = &tenant{unproven: map[lb.PoolID]bool{}, tests: map[lb.PoolID]*test{}, standInsDue: map[pathKind]time.Time{}}
+			t = &tenant{
+				unproven:    map[lb.PoolID]bool{},
+				tests:       map[lb.PoolID]*test{},
+				suspects:    map[lb.PoolID]netip.Addr{},
+				standInsDue: map[pathKind]time.Time{},
+			}
 			m.tenants[id] = t
 		case t.index == x:
 			continue
@@ -213,6 +230,7 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 			}
 		}
 		maps.DeleteFunc(t.unproven, func(id lb.PoolID, _ bool) bool { return t.pools[id] == nil })
+		maps.DeleteFunc(t.suspects, func(id lb.PoolID, _ netip.Addr) bool { return t.pools[id] == nil })
 		for a := range t.backends {
 			m.users[a] = append(m.users[a], t)
 		}
@@ -254,6 +272,7 @@ func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *
 		id:       id,
 		sources:  map[lb.TenantID]*lb.Snapshot{id: own},
 		backends: map[netip.Addr][]backend{},
+		external: map[netip.Addr]bool{},
 		ports:    map[lb.Socket]*port{},
 		pools:    map[lb.PoolID]*pool{},
 	}
@@ -267,7 +286,7 @@ func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *
 	for _, r := range own.Routes {
 		parent := config.Tenants[r.Parent]
 		x.sources[r.Parent] = parent
-		x.addRoute(r, announcedAddresses(parent, r))
+		x.addRoute(r, movableFrontends(parent, r))
 	}
 
 	now := time.Now()
@@ -289,35 +308,45 @@ func (x *index) addFrontend(f *lb.Frontend) {
 			continue
 		}
 
-		p.announced = p.announced || f.Announce != ""
+		p.movable = p.movable || isMovable(f)
 		pools = append(pools, p)
 		b.pools = append(b.pools, share.Backend.Pool)
 		if f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect { // Direct forwarding needs no node port.
 			p.acceptsTCP = true
-			p.proxyProtocol = f.ProxyProtocol
-			p.hasPathTest = p.hasPathTest || f.Announce != ""
+			p.hasPathTest = p.hasPathTest || f.Announce != "" && !p.NoProbes
 		}
 	}
 
 	if f.ID.Protocol == lb.TCP {
 		x.ports[b.port] = &port{Frontend: f, tenant: x.id, pools: pools}
 	}
-	if f.Announce != "" {
-		x.backends[f.ID.Address] = append(x.backends[f.ID.Address], b)
+	if isMovable(f) {
+		x.addBackends(f, b)
+	}
+	if f.TunnelEntry && f.Announce != "" && !slices.Contains(x.entries, f.ID.Address) {
+		x.entries = append(x.entries, f.ID.Address)
 	}
 }
 
-func (x *index) addRoute(r *lb.Route, announced []netip.Addr) {
+// addBackends adds to the address of f. The tenant uses that address even if the list is empty.
+func (x *index) addBackends(f *lb.Frontend, backends ...backend) {
+	x.backends[f.ID.Address] = append(x.backends[f.ID.Address], backends...)
+	if len(f.External) > 0 {
+		x.external[f.ID.Address] = true
+	}
+}
+
+func (x *index) addRoute(r *lb.Route, frontends []*lb.Frontend) {
 	var backends []backend
 	for id := range r.Backends {
 		if p := x.ensurePool(id, lb.KindRoute, r.Name); p != nil {
 			p.acceptsTCP = true
-			p.announced = p.announced || len(announced) > 0
-			backends = append(backends, backend{pools: []lb.PoolID{id}})
+			p.movable = p.movable || len(frontends) > 0
+			backends = append(backends, backend{pools: []lb.PoolID{id}, isRoute: true})
 		}
 	}
-	for _, a := range announced {
-		x.backends[a] = append(x.backends[a], backends...) // The tenant uses the address even if the list is empty.
+	for _, f := range frontends {
+		x.addBackends(f, backends...)
 	}
 }
 
@@ -356,18 +385,17 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 	return p
 }
 
-// announcedAddresses returns the addresses on which a Route is served. parent may be nil.
-func announcedAddresses(parent *lb.Snapshot, r *lb.Route) []netip.Addr {
+// movableFrontends returns one frontend for each movable address on which a Route is served. parent may be nil.
+func movableFrontends(parent *lb.Snapshot, r *lb.Route) []*lb.Frontend {
 	if parent == nil {
 		return nil
 	}
 
-	var addresses []netip.Addr
+	byAddress := map[netip.Addr]*lb.Frontend{}
 	for _, f := range parent.HTTPFrontends {
-		if f.ID.LoadBalancer == r.LoadBalancer && f.Class == r.Class && f.Announce != "" {
-			addresses = append(addresses, f.ID.Address)
+		if f.ID.LoadBalancer == r.LoadBalancer && f.Class == r.Class && isMovable(f) {
+			byAddress[f.ID.Address] = f
 		}
 	}
-	slices.SortFunc(addresses, netip.Addr.Compare)
-	return slices.Compact(addresses)
+	return slices.Collect(maps.Values(byAddress))
 }

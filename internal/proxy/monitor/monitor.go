@@ -1,12 +1,14 @@
-// Package monitor finds the LoadBalancers and Routes that a proxy has applied, but does not fully serve.
+// Package monitor judges whether a proxy can serve its addresses. It produces the proxy's verdict.Verdict, and
+// the problems of the LoadBalancers and Routes that the proxy has applied but does not fully serve.
 //
+//	the Lease, the data planes' updates, tunnels ─────────▶ Assess: the verdict
 //	health checks, faults in the data plane ──────────────┐
-//	                     ┌─▶ connections to the targets ──┼─▶ Assess: failover
+//	                     ┌─▶ connections to the targets ──┼─▶ Assess: the verdict
 //	clients' connections ┼─▶ path tests with a peer ──────┴─▶ Diagnose: conditions
 //	                     └──────────────────────────────────▶ Diagnose: a warning
 //
 // Clients can make their own connections fail, so that evidence only warns and starts tests. No result
-// changes which target gets a connection. Package membership compares the result of Assess among the proxies.
+// changes which target gets a connection. Start with Assess.
 package monitor
 
 import (
@@ -19,9 +21,10 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -34,23 +37,51 @@ const (
 	sharedMargin = 2
 )
 
-// Finding describes an address that the proxy does not fully serve.
-type Finding struct {
-	membership.Impairment
-	// Cause describes one of the faults and its fix, for the hub administrator. It is empty if there are none.
-	Cause string
-	// Unusable is true if every backend of the address has a fault.
-	Unusable bool
-}
-
-func (f *Finding) add(other Finding) {
+// merge adds the faults of other to f.
+func merge(f *verdict.Finding, other verdict.Finding) {
 	f.Faults += other.Faults
 	f.Unchecked += other.Unchecked
-	f.Cause = max(f.Cause, other.Cause) // The result must not depend on the order.
+	f.NeedsTraffic = f.NeedsTraffic || other.NeedsTraffic
+	switch { // The result must not depend on the order. A fault of the host may explain the others.
+	case f.OfHost == other.OfHost:
+		f.Cause = max(f.Cause, other.Cause)
+	case other.OfHost:
+		f.Cause, f.OfHost = other.Cause, true
+	}
 }
 
-func fault(format string, args ...any) Finding {
-	return Finding{Impairment: membership.Impairment{Faults: 1}, Cause: fmt.Sprintf(format, args...)}
+func fault(format string, args ...any) verdict.Finding {
+	return verdict.Finding{Impairment: verdict.Impairment{Faults: 1}, Cause: fmt.Sprintf(format, args...)}
+}
+
+func unchecked(parts int) verdict.Finding {
+	return verdict.Finding{Impairment: verdict.Impairment{Unchecked: parts}}
+}
+
+// Evidence holds what a data plane can tell about its traffic. A field is nil if it cannot.
+type Evidence struct {
+	Paths      dataplane.PathMonitor
+	Targets    dataplane.TargetMonitor
+	Handshakes dataplane.HandshakeCounter
+	Dials      dataplane.DialCounter
+	Limits     dataplane.Limiter
+}
+
+// EvidenceOf returns the Evidence of a layer 4 data plane.
+func EvidenceOf(d dataplane.Dataplane) (e Evidence) {
+	e.Paths, _ = d.(dataplane.PathMonitor)
+	e.Targets, _ = d.(dataplane.TargetMonitor)
+	e.Handshakes, _ = d.(dataplane.HandshakeCounter)
+	e.Dials, _ = d.(dataplane.DialCounter)
+	e.Limits, _ = d.(dataplane.Limiter)
+	return e
+}
+
+func (e Evidence) usage() map[lb.TenantID]dataplane.Usage {
+	if e.Limits == nil {
+		return nil
+	}
+	return maps.Clone(e.Limits.Usage())
 }
 
 // Options configures a Monitor.
@@ -58,10 +89,9 @@ type Options struct {
 	// Probe runs one health check.
 	Probe func(lb.Probe) error
 	// Name is the name of the proxy.
-	Name string
-	// Dataplane and HTTP provide evidence through the optional interfaces of package dataplane. Each may be nil.
-	Dataplane, HTTP any
-	Logger          *slog.Logger
+	Name         string
+	Layer4, HTTP Evidence
+	Logger       *slog.Logger
 	// Registry may be nil.
 	Registry prometheus.Registerer
 }
@@ -70,8 +100,6 @@ type Options struct {
 type Monitor struct {
 	options Options
 	metrics *metrics
-	// kernel is nil if the data plane does not forward in the kernel.
-	kernel dataplane.PathMonitor
 	// diagnosis belongs to the caller of Resume and Diagnose.
 	diagnosis diagnosis
 
@@ -107,22 +135,29 @@ type Monitor struct {
 	confirmedDrops map[dataplane.PoolRef]bool
 	// confirmations holds the calls to Confirm that wait for their tests.
 	confirmations map[netip.Addr]*confirmation
+	// results holds the last test connection to each pool that was tested since the last round of Diagnose.
+	results map[dataplane.PoolRef]targetResult
 
-	// connecting is the argument of SetConnecting.
-	connecting []lb.TenantID
+	tunnels tunnels
 
-	findings map[netip.Addr]Finding
+	// fitness and followsHub are the arguments of SetState, and renewed that of LeaseRenewed.
+	fitness    v1alpha1.ProxyFitness
+	followsHub bool
+	renewed    time.Time
+
+	findings map[netip.Addr]verdict.Finding
 	// outdated is true if findings must be recomputed.
 	outdated bool
+	// impaired is the part of findings that belongs in the Proxy's status. onImpaired, if set, is called when it changes.
+	impaired   []v1alpha1.ImpairedAddress
+	onImpaired func()
 }
 
 // New returns a Monitor without a configuration.
 func New(o Options) *Monitor {
-	kernel, _ := o.Dataplane.(dataplane.PathMonitor)
 	return &Monitor{
 		options:        o,
 		metrics:        newMetrics(o.Registry),
-		kernel:         kernel,
 		diagnosis:      diagnosis{pools: map[dataplane.PoolRef]*poolState{}},
 		ports:          map[lb.Socket]*port{},
 		externalPorts:  map[lb.Socket]*port{},
@@ -130,6 +165,7 @@ func New(o Options) *Monitor {
 		tenants:        map[lb.TenantID]*tenant{},
 		users:          map[netip.Addr][]*tenant{},
 		confirmedDrops: map[dataplane.PoolRef]bool{},
+		results:        map[dataplane.PoolRef]targetResult{},
 		confirmations:  map[netip.Addr]*confirmation{},
 	}
 }
@@ -157,23 +193,47 @@ func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
 	}
 }
 
-// SetConnecting names the tenants whose tunnels have not connected since the proxy started. Their addresses
-// count as unchecked, so the proxy leaves them with its peers. That moves no address of a running proxy.
-func (m *Monitor) SetConnecting(tenants []lb.TenantID) {
+// SetState records the proxy's fitness, and whether its configuration is the hub's and not the checkpoint's.
+func (m *Monitor) SetState(fitness v1alpha1.ProxyFitness, followsHub bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.outdated = m.outdated || !slices.Equal(tenants, m.connecting)
-	m.connecting = tenants
+	m.fitness, m.followsHub = fitness, followsHub
 }
 
-// Run watches the clients' connections and runs the path tests until ctx is done.
-func (m *Monitor) Run(ctx context.Context) {
-	counters := newCounters(m.options.Dataplane, m.options.HTTP)
+// LeaseRenewed records the time at which the proxy sent a renewal of its Lease that succeeded.
+func (m *Monitor) LeaseRenewed(sent time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.renewed = sent
+}
+
+// ImpairedAddresses returns the part of the last verdict that concerns external load balancers. The result
+// is immutable.
+func (m *Monitor) ImpairedAddresses() []v1alpha1.ImpairedAddress {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.impaired
+}
+
+// Run watches the clients' connections and runs the path tests until ctx is done. It calls onImpaired, which
+// must not block, whenever the result of ImpairedAddresses changes.
+func (m *Monitor) Run(ctx context.Context, onImpaired func()) {
+	m.mu.Lock()
+	m.onImpaired = onImpaired
+	m.mu.Unlock()
+
+	counters := newCounters(m.options.Layer4, m.options.HTTP)
 	for backoff.Sleep(ctx, pathInterval) {
-		if m.hasAnnouncedAddresses() {
+		if m.hasMovableAddresses() {
 			m.readPathFaults()
 		}
 		m.readTraffic(counters)
+		if m.peers == nil {
+			m.Assess() // There is no announcer to call it.
+			continue
+		}
+
+		m.watchEntries()
 		m.startPathTests(ctx)
 		if m.hasPathTests() {
 			m.readRefusals()
@@ -181,17 +241,17 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-func (m *Monitor) hasAnnouncedAddresses() bool {
+func (m *Monitor) hasMovableAddresses() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.users) > 0
 }
 
 func (m *Monitor) readPathFaults() {
-	if m.kernel == nil {
+	if m.options.Layer4.Paths == nil {
 		return
 	}
-	current, err := m.kernel.PathFaults()
+	current, err := m.options.Layer4.Paths.PathFaults()
 	if err != nil {
 		m.options.Logger.Debug("failed to check the data plane for dropped connections", "err", err)
 		return
@@ -221,106 +281,141 @@ func (m *Monitor) invalidateAll() {
 	}
 }
 
-// Assess returns the addresses that the proxy does not fully serve, and whether they differ from the last
-// result. The caller must not modify the map. Assess also starts the test connections that are due, so it
-// must be called regularly. It does not block.
-func (m *Monitor) Assess() (findings map[netip.Addr]Finding, changed bool) {
+// Assess returns the proxy's verdict, and whether its addresses differ from the last result. Assess also starts
+// the test connections that are due. It does not block. Only the announcer calls it, or else Run.
+func (m *Monitor) Assess() (_ verdict.Verdict, addressesChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.config == nil {
-		return nil, false
+		return verdict.Verdict{}, false
 	}
 
-	m.advanceTests()
-	if !m.outdated {
-		return m.findings, false
+	m.expireConfirmations()
+	for _, t := range m.tenants {
+		m.startDueTests(t)
+	}
+	if m.outdated {
+		previous := m.findings
+		m.findings = m.assessAddresses()
+		m.outdated = false
+		addressesChanged = !maps.Equal(previous, m.findings)
+		m.updateImpaired()
 	}
 
-	previous := m.findings
-	m.findings = m.assessAddresses()
-	m.outdated = false
-	return m.findings, !maps.Equal(previous, m.findings)
+	v := verdict.Verdict{Fitness: m.fitness, Addresses: m.findings}
+	if m.followsHub && !m.renewed.IsZero() {
+		v.Contact = verdict.ContactAfter(time.Since(m.renewed))
+	}
+	return v, addressesChanged
 }
 
-func (m *Monitor) assessAddresses() map[netip.Addr]Finding {
-	findings := map[netip.Addr]Finding{}
-	add := func(a netip.Addr, f Finding) {
-		sum := findings[a]
-		sum.add(f)
-		sum.Margin = 1
-		if m.isShared(a) {
-			sum.Margin = sharedMargin
-		}
-		findings[a] = sum
+func (m *Monitor) updateImpaired() {
+	impaired := verdict.ToStatus(m.findings, func(a netip.Addr) bool {
+		return slices.ContainsFunc(m.users[a], func(t *tenant) bool { return t.external[a] })
+	})
+	if slices.Equal(impaired, m.impaired) {
+		return
 	}
 
+	m.impaired = impaired
+	if m.onImpaired != nil {
+		m.onImpaired()
+	}
+}
+
+// findings collects the faults of all addresses.
+type findings struct {
+	*Monitor
+	byAddress map[netip.Addr]verdict.Finding
+}
+
+func (all findings) add(a netip.Addr, f verdict.Finding) {
+	sum := all.byAddress[a]
+	merge(&sum, f)
+	sum.Margin = 1
+	if all.isShared(a) {
+		sum.Margin = sharedMargin
+	}
+	all.byAddress[a] = sum
+}
+
+// addDecisive adds a fault that moves even a shared address, because no tenant can cause it.
+func (all findings) addDecisive(a netip.Addr, f verdict.Finding) {
+	if all.isShared(a) {
+		f.Faults = sharedMargin
+	}
+	all.add(a, f)
+}
+
+// addPortFault adds the fault of a port that belongs to owner. A tenant can provoke the fault of its own port,
+// so on a shared address, only the hub's ports count.
+func (all findings) addPortFault(owner lb.TenantID, a netip.Addr, f verdict.Finding) {
+	users := all.users[a]
+	isOnlyUser := len(users) == 1 && users[0].sources[owner] != nil
+	hasRoutesOnOwner := func(t *tenant) bool { return t.id != owner && t.sources[owner] != nil }
+	if isOnlyUser || slices.ContainsFunc(users, hasRoutesOnOwner) || f.OfHost && len(users) > 0 {
+		all.addDecisive(a, f)
+	}
+}
+
+func (m *Monitor) assessAddresses() map[netip.Addr]verdict.Finding {
+	all := findings{Monitor: m, byAddress: map[netip.Addr]verdict.Finding{}}
 	for _, t := range m.tenants {
 		if t.findings == nil {
 			t.findings = m.assessTenant(t)
 		}
 		for a, f := range t.findings {
-			if m.isShared(a) {
-				f = asOneVote(f, len(t.backends[a]))
+			switch {
+			case !m.isShared(a):
+				all.add(a, f)
+			case f.OfHost:
+				all.addDecisive(a, f)
+			default:
+				all.add(a, asOneVote(f, len(t.backends[a])))
 			}
-			add(a, f)
 		}
 	}
 
-	for a, f := range findings {
+	for a, f := range all.byAddress {
 		hasWorkingBackend := func(t *tenant) bool { return t.findings[a].Faults < len(t.backends[a]) }
 		f.Unusable = !slices.ContainsFunc(m.users[a], hasWorkingBackend)
-		findings[a] = f
+		all.byAddress[a] = f
 	}
 
-	for _, id := range m.connecting {
-		if t := m.tenants[id]; t != nil {
-			for a := range t.backends {
-				add(a, Finding{Impairment: membership.Impairment{Unchecked: sharedMargin}})
-			}
-		}
-	}
-
-	addPortFault := func(owner lb.TenantID, a netip.Addr, f Finding) {
-		hasRoutesOnOwner := func(t *tenant) bool { return t.id != owner && t.sources[owner] != nil }
-		switch {
-		case len(m.users[a]) == 1 && m.users[a][0].sources[owner] != nil:
-			add(a, f)
-		case slices.ContainsFunc(m.users[a], hasRoutesOnOwner):
-			f.Faults = sharedMargin // The port belongs to the hub and serves all of the tenants.
-			add(a, f)
-		}
-	}
+	all.addTunnels()
 	for _, p := range m.rejected {
-		addPortFault(lb.TenantID(p.Object.Namespace), p.Object.Address, fault("it cannot open port %d: %s", p.Object.Port, p.Message))
+		f := fault("it cannot open port %d: %s", p.Object.Port, p.Message)
+		f.OfHost = p.OfHost
+		all.addPortFault(lb.TenantID(p.Object.Namespace), p.Object.Address, f)
 	}
 	for socket, state := range m.paths {
 		if p := m.ports[socket]; p != nil && p.isHTTP && state.isFault() {
-			addPortFault(p.tenant, socket.Address, pathFault(socket))
+			all.addPortFault(p.tenant, socket.Address, p.pathFault())
 		}
 	}
-	return findings
+	return all.byAddress
 }
 
 func (m *Monitor) isShared(a netip.Addr) bool { return len(m.users[a]) > 1 }
 
 // asOneVote reduces a tenant's finding to a single fault if at least half of its backends fail.
-func asOneVote(f Finding, backends int) Finding {
+func asOneVote(f verdict.Finding, backends int) verdict.Finding {
 	if 2*f.Faults < backends {
-		return Finding{Impairment: membership.Impairment{Unchecked: min(f.Unchecked, 1)}}
+		return unchecked(min(f.Unchecked, 1))
 	}
 	f.Faults = 1
 	f.Unchecked = 0
 	return f
 }
 
-func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
-	findings := map[netip.Addr]Finding{}
+func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]verdict.Finding {
+	findings := map[netip.Addr]verdict.Finding{}
 	for a, backends := range t.backends {
-		var sum Finding
+		var sum verdict.Finding
 		for _, b := range backends {
-			sum.add(m.assessBackend(t, b))
+			merge(&sum, m.assessBackend(t, b))
 		}
-		if sum != (Finding{}) {
+		if sum != (verdict.Finding{}) {
 			findings[a] = sum
 		}
 	}
@@ -328,23 +423,27 @@ func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]Finding {
 }
 
 // assessBackend returns a fault if every pool of the backend has one, or if its port fails the path test.
-func (m *Monitor) assessBackend(t *tenant, b backend) Finding {
-	var f Finding
+func (m *Monitor) assessBackend(t *tenant, b backend) verdict.Finding {
+	var f verdict.Finding
 	for _, id := range b.pools {
-		f = m.assessPool(t, id, b.forwarding)
+		f = m.assessPool(t, id, b)
 		if f.Faults == 0 {
 			break
 		}
 	}
 	if state := m.paths[b.port]; f.Faults == 0 && state != nil && state.isFault() {
-		return pathFault(b.port)
+		return state.port.pathFault()
 	}
 	return f
 }
 
 // assessPool also schedules the test that a pool needs once its health checks pass again.
-func (m *Monitor) assessPool(t *tenant, id lb.PoolID, forwarding lb.Forwarding) Finding {
+func (m *Monitor) assessPool(t *tenant, id lb.PoolID, b backend) verdict.Finding {
 	p := t.pools[id]
+	if p.isTunneled() && m.tunnels.isDown(t.id) {
+		return fault("no connector of %s answers it; check the routes and firewalls between this host and that cluster", t.id)
+	}
+
 	targets := t.counts[p.checkedGroup()]
 	if targets.usable == 0 {
 		t.requireTest(id)
@@ -355,15 +454,25 @@ func (m *Monitor) assessPool(t *tenant, id lb.PoolID, forwarding lb.Forwarding) 
 			p.user, test.failure)
 	}
 
-	if path := m.pathFaults[p.ref]; path != "" && path.Affects(forwarding) && !m.isUnconfirmed(p.ref, path) {
-		return fault("for %s, it %s", p.user, path.Description())
+	// The connections of a Route begin on this host, so faults of forwarding do not affect them.
+	if path := m.pathFaults[p.ref]; path != "" && !b.isRoute && path.Affects(b.forwarding) && !m.isUnconfirmed(p.ref, path) {
+		f := fault("for %s, it %s%s", p.user, path.Description(), pathFix(path))
+		f.OfHost = path == dataplane.ForwardingDisabled
+		return f
 	}
 
 	if targets.unchecked == 0 {
 		if !t.unproven[id] {
-			return Finding{}
+			return verdict.Finding{}
 		}
-		t.scheduleTest(id)
+		t.scheduleTest(id, recheck)
 	}
-	return Finding{Impairment: membership.Impairment{Unchecked: 1}}
+	return unchecked(1)
+}
+
+func pathFix(f dataplane.PathFault) string {
+	if f != dataplane.ForwardDropped {
+		return ""
+	}
+	return ` (ForwardingBlocked); accept packets with "ct status dnat" there, or with ufw, run "ufw default allow routed"`
 }

@@ -16,7 +16,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 const nodePort = 30080
@@ -49,6 +49,8 @@ type env struct {
 	// path is the result of path tests, and probed lists their ports.
 	path   PathResult
 	probed []netip.AddrPort
+	// announces is true if the proxy announces all addresses.
+	announces bool
 }
 
 func run(t *testing.T, test func(*env)) {
@@ -58,10 +60,10 @@ func run(t *testing.T, test func(*env)) {
 		hub := &lb.Snapshot{HTTPFrontends: []*lb.Frontend{frontend("ingress", ingressAddress)}}
 
 		e := &env{t: t, tenants: map[lb.TenantID]*lb.Snapshot{"shop": shop, "blog": tenantWithRoutes(blogNode), "hub": hub}}
-		e.Monitor = New(Options{Probe: e.probe, Dataplane: e, Logger: slog.New(slog.DiscardHandler)})
+		e.Monitor = New(Options{Probe: e.probe, Layer4: Evidence{Paths: e, Handshakes: e, Dials: e, Limits: e}, Logger: slog.New(slog.DiscardHandler)})
 		e.clientsOf = serviceAddress
 		e.SetPeers(e)
-		go e.Run(t.Context())
+		go e.Run(t.Context(), func() {})
 		e.setHealth(lb.Healthy, lb.Healthy)
 		test(e)
 	})
@@ -109,6 +111,12 @@ func (e *env) TestPath(_ context.Context, port netip.AddrPort, canTest func(neti
 	return e.path, canTest(netip.MustParsePrefix("192.0.2.200/24"))
 }
 
+func (e *env) Announces(netip.Addr) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.announces
+}
+
 func (e *env) Handshakes() (map[lb.Socket]dataplane.Outcomes, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -153,7 +161,7 @@ func (e *env) advance(d time.Duration) {
 	}
 }
 
-func (e *env) expect(a netip.Addr, want membership.Impairment, cause string) {
+func (e *env) expect(a netip.Addr, want verdict.Impairment, cause string) {
 	e.t.Helper()
 	if got := e.findings[a]; got.Impairment != want || !strings.Contains(got.Cause, cause) {
 		e.t.Fatalf("%s has %+v, want %+v and the cause %q", a, got, want, cause)
@@ -162,30 +170,30 @@ func (e *env) expect(a netip.Addr, want membership.Impairment, cause string) {
 
 func TestHealthChecksImpairAddress(t *testing.T) {
 	run(t, func(e *env) {
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 		e.setHealth(lb.Unchecked, lb.Healthy)
-		e.expect(serviceAddress, membership.Impairment{Unchecked: 1, Margin: 1}, "")
+		e.expect(serviceAddress, verdict.Impairment{Unchecked: 1, Margin: 1}, "")
 		e.setHealth(lb.Unhealthy, lb.Healthy)
-		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "LoadBalancer shop/web")
+		e.expect(serviceAddress, verdict.Impairment{Faults: 1, Margin: 1}, "LoadBalancer shop/web")
 		e.setHealth(lb.Healthy, lb.Unhealthy)
 		e.advance(time.Second)
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 	})
 }
 
 func TestEachTenantAddsOneFaultToSharedAddress(t *testing.T) {
 	run(t, func(e *env) {
 		e.setHealth(lb.Unhealthy, lb.Healthy)
-		e.expect(ingressAddress, membership.Impairment{Faults: 1, Margin: 2}, "")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 1, Margin: 2}, "")
 		if e.findings[ingressAddress].Unusable || !e.findings[serviceAddress].Unusable {
 			e.t.Errorf("want only the address of the Service to be unusable: %+v", e.findings)
 		}
 		e.setHealth(lb.Unhealthy, lb.Unhealthy)
-		e.expect(ingressAddress, membership.Impairment{Faults: 2, Margin: 2}, "")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 2, Margin: 2}, "")
 
 		delete(e.tenants, "blog")
 		e.setHealth(lb.Unhealthy, lb.Healthy)
-		e.expect(ingressAddress, membership.Impairment{Faults: 3, Margin: 1}, "")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 3, Margin: 1}, "")
 	})
 }
 
@@ -193,11 +201,11 @@ func TestOnlyRejectedPortOfHubMovesSharedAddress(t *testing.T) {
 	run(t, func(e *env) {
 		port := lb.Problem{Object: lb.ObjectRef{Namespace: "hub", Address: ingressAddress, Port: 443}}
 		e.setHealth(lb.Healthy, lb.Healthy, port)
-		e.expect(ingressAddress, membership.Impairment{Faults: 2, Margin: 2}, "port 443")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 2, Margin: 2}, "port 443")
 
 		port.Object.Namespace = "shop"
 		e.setHealth(lb.Healthy, lb.Healthy, port)
-		e.expect(ingressAddress, membership.Impairment{}, "")
+		e.expect(ingressAddress, verdict.Impairment{}, "")
 	})
 }
 
@@ -206,7 +214,7 @@ func TestRejectedHTTPPortOfAnotherTenantDoesNotMoveAddress(t *testing.T) {
 		for _, a := range []netip.Addr{serviceAddress, ingressAddress} {
 			e.tenants["intruder"] = &lb.Snapshot{HTTPFrontends: []*lb.Frontend{frontend("own", a)}}
 			e.setHealth(lb.Healthy, lb.Healthy, lb.Problem{Object: lb.ObjectRef{Namespace: "intruder", Address: a, Port: 22}})
-			e.expect(a, membership.Impairment{}, "")
+			e.expect(a, verdict.Impairment{}, "")
 		}
 	})
 }
@@ -218,7 +226,7 @@ func TestChangeOfOneCheckDoesNotRecountOthers(t *testing.T) {
 		health[check][shopNode] = lb.Unhealthy // Only a recount would notice a change in place.
 		e.Update(&lb.Config{Tenants: e.tenants, Health: health}, nil)
 		e.Assess()
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 	})
 }
 
@@ -229,7 +237,7 @@ func TestAssessDoesNotCountTargets(t *testing.T) {
 		e.Update(&lb.Config{Tenants: e.tenants, Health: lb.Health{check: statuses}}, nil)
 		statuses[shopNode] = lb.Unhealthy // Only a later count would notice a change in place.
 		e.Assess()
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 	})
 }
 
@@ -239,7 +247,7 @@ func TestRouteCountsOncePerAddress(t *testing.T) {
 		e.tenants["hub"] = &lb.Snapshot{HTTPFrontends: slices.Repeat(ports, 10)}
 		delete(e.tenants, "blog")
 		e.setHealth(lb.Unhealthy, lb.Healthy)
-		e.expect(ingressAddress, membership.Impairment{Faults: 3, Margin: 1}, "")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 3, Margin: 1}, "")
 	})
 }
 
@@ -253,13 +261,13 @@ func TestPoolIsUncheckedUntilItsNodePortIsTested(t *testing.T) {
 		},
 	}
 	for name, cause := range causes {
-		for refusedPort, want := range map[uint16]membership.Impairment{0: {}, nodePort: {Faults: 1, Margin: 1}} {
+		for refusedPort, want := range map[uint16]verdict.Impairment{0: {}, nodePort: {Faults: 1, Margin: 1}} {
 			t.Run(name, func(t *testing.T) {
 				run(t, func(e *env) {
 					e.change(func() { e.refusedPort = refusedPort })
 					cause(e)
 					e.Assess()
-					e.expect(serviceAddress, membership.Impairment{Unchecked: 1, Margin: 1}, "")
+					e.expect(serviceAddress, verdict.Impairment{Unchecked: 1, Margin: 1}, "")
 					e.advance(300 * time.Millisecond)
 					e.expect(serviceAddress, want, "")
 				})
@@ -278,7 +286,7 @@ func TestConfirmFindsFaultBeforeHealthChecks(t *testing.T) {
 				}
 				e.advance(100 * time.Millisecond)
 			}
-			e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "connection refused")
+			e.expect(serviceAddress, verdict.Impairment{Faults: 1, Margin: 1}, "connection refused")
 		})
 	}
 }
@@ -288,11 +296,11 @@ func TestSuspectedPoolIsTestedUntilItWorks(t *testing.T) {
 		e.change(func() { e.refusedPort = nodePort })
 		e.diagnoseFor(Interval)
 		e.advance(time.Minute)
-		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "10.0.0.1:30080")
+		e.expect(serviceAddress, verdict.Impairment{Faults: 1, Margin: 1}, "10.0.0.1:30080")
 
 		e.change(func() { e.refusedPort = 0 })
 		e.advance(retestInterval + time.Second)
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 	})
 }
 
@@ -300,9 +308,9 @@ func TestDroppedConnectionsCountWhenSeenTwice(t *testing.T) {
 	run(t, func(e *env) {
 		e.change(func() { e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped} })
 		e.advance(pathInterval)
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 		e.advance(pathInterval)
-		e.expect(serviceAddress, membership.Impairment{Faults: 1, Margin: 1}, "firewall")
+		e.expect(serviceAddress, verdict.Impairment{Faults: 1, Margin: 1}, "firewall")
 	})
 }
 
@@ -332,7 +340,7 @@ func TestDirectForwardingNeedsNoNodePortOrForwardChain(t *testing.T) {
 
 		e.diagnoseFor(Interval)
 		e.advance(5 * time.Second)
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 		if len(e.probed) > 0 {
 			e.t.Errorf("probed %v, want nothing", e.probed)
 		}
@@ -348,7 +356,7 @@ func TestSlowTenantDoesNotDelayConfirmationOfSharedAddress(t *testing.T) {
 			return nil
 		}
 
-		for _, want := range []bool{false, false, true} {
+		for _, want := range []bool{false, true} {
 			if got := e.Confirm(ingressAddress); got != want {
 				e.t.Fatalf("Confirm() = %t, want %t", got, want)
 			}
@@ -427,11 +435,11 @@ func TestConnectingTunnelIsNoFault(t *testing.T) {
 	run(t, func(e *env) {
 		e.SetConnecting([]lb.TenantID{"blog"})
 		e.Assess()
-		e.expect(ingressAddress, membership.Impairment{Unchecked: 2, Margin: 2}, "")
-		e.expect(serviceAddress, membership.Impairment{}, "")
+		e.expect(ingressAddress, verdict.Impairment{Unchecked: 2, Margin: 2}, "")
+		e.expect(serviceAddress, verdict.Impairment{}, "")
 
 		e.SetConnecting(nil)
 		e.Assess()
-		e.expect(ingressAddress, membership.Impairment{}, "")
+		e.expect(ingressAddress, verdict.Impairment{}, "")
 	})
 }

@@ -39,8 +39,8 @@ func sum(samples []counts) (total counts) {
 	return total
 }
 
-// verdict is what the connections of a port or pool show.
-type verdict struct {
+// trend is what the connections of a port or pool show.
+type trend struct {
 	// failing is true while a sustained share fails. client and target are an example from when that began,
 	// so that the message stays the same.
 	failing bool
@@ -54,9 +54,9 @@ type verdict struct {
 	tenant lb.TenantID
 }
 
-func (v verdict) allFail() bool { return v.recent.failsAtLeast(100) }
+func (v trend) allFail() bool { return v.recent.failsAtLeast(100) }
 
-func (v verdict) warning(connections string) failure {
+func (v trend) warning(connections string) failure {
 	if !v.failing {
 		return failure{}
 	}
@@ -76,7 +76,7 @@ func (v verdict) warning(connections string) failure {
 
 // history holds the recent connections of a port or pool.
 type history struct {
-	verdict
+	trend
 	totals dataplane.Outcomes
 	// window has the newest sample first.
 	window [windowSamples]counts
@@ -94,9 +94,9 @@ func evaluate(h history, totals dataplane.Outcomes) history {
 	all := sum(h.window[:])
 	switch {
 	case !all.failsAtLeast(clearPercent):
-		h.verdict = verdict{}
+		h.trend = trend{}
 	case !h.failing && all.failed >= minFailures && all.failsAtLeast(warnPercent) && isSustained(h.window[:]):
-		h.verdict = verdict{failing: true, client: totals.Client, target: totals.Target}
+		h.trend = trend{failing: true, client: totals.Client, target: totals.Target}
 	}
 	h.recent = sum(h.window[:recentSamples])
 	h.fellSilent = h.recent == (counts{}) && isSteady(h.window[recentSamples:][:minSpan])
@@ -131,8 +131,8 @@ type counter[K comparable] struct {
 	histories map[K]history
 }
 
-// sample reads the totals, and adds the results to verdicts. A failed read counts as no connections.
-func (c *counter[K]) sample(verdicts map[K]verdict) error {
+// sample reads the totals, and adds the results to trends. A failed read counts as no connections.
+func (c *counter[K]) sample(trends map[K]trend) error {
 	totals, err := c.read()
 	for key, h := range c.histories {
 		if _, found := totals[key]; found {
@@ -148,11 +148,11 @@ func (c *counter[K]) sample(verdicts map[K]verdict) error {
 	}
 
 	for key, h := range c.histories {
-		if !verdicts[key].failing {
-			verdicts[key] = cmp.Or(h.verdict, verdicts[key])
+		if !trends[key].failing {
+			trends[key] = cmp.Or(h.trend, trends[key])
 		}
 	}
-	maps.DeleteFunc(verdicts, func(_ K, v verdict) bool { return v == verdict{} })
+	maps.DeleteFunc(trends, func(_ K, v trend) bool { return v == trend{} })
 	return err
 }
 
@@ -161,13 +161,13 @@ type counters struct {
 	dials      []counter[dataplane.PoolRef]
 }
 
-func newCounters(dataplanes ...any) (c counters) {
+func newCounters(dataplanes ...Evidence) (c counters) {
 	for _, d := range dataplanes {
-		if source, ok := d.(dataplane.HandshakeCounter); ok {
-			c.handshakes = append(c.handshakes, counter[lb.Socket]{read: source.Handshakes, histories: map[lb.Socket]history{}})
+		if d.Handshakes != nil {
+			c.handshakes = append(c.handshakes, counter[lb.Socket]{read: d.Handshakes.Handshakes, histories: map[lb.Socket]history{}})
 		}
-		if source, ok := d.(dataplane.DialCounter); ok {
-			c.dials = append(c.dials, counter[dataplane.PoolRef]{read: source.Dials, histories: map[dataplane.PoolRef]history{}})
+		if d.Dials != nil {
+			c.dials = append(c.dials, counter[dataplane.PoolRef]{read: d.Dials.Dials, histories: map[dataplane.PoolRef]history{}})
 		}
 	}
 	return c
@@ -184,14 +184,14 @@ func (c counters) forget(socket lb.Socket) {
 
 // traffic is an immutable evaluation of the ports and pools that recently had connections.
 type traffic struct {
-	ports map[lb.Socket]verdict
-	pools map[dataplane.PoolRef]verdict
+	ports map[lb.Socket]trend
+	pools map[dataplane.PoolRef]trend
 	// failing counts those with a warning.
 	failing map[lb.TenantID]int
 }
 
 func (m *Monitor) readTraffic(c counters) {
-	next := traffic{ports: map[lb.Socket]verdict{}, pools: map[dataplane.PoolRef]verdict{}, failing: map[lb.TenantID]int{}}
+	next := traffic{ports: map[lb.Socket]trend{}, pools: map[dataplane.PoolRef]trend{}, failing: map[lb.TenantID]int{}}
 	var err error
 	for _, source := range c.handshakes {
 		err = errors.Join(err, source.sample(next.ports))

@@ -10,7 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 // grow adds to running totals, and changes their example.
@@ -71,7 +71,7 @@ func TestFailingDialsWarnOnlyTheirRoute(t *testing.T) {
 		if len(problems) != 1 || got.Reason != clusterv1.ReasonConnectionsFailing || !strings.Contains(got.Message, "10.0.0.1:30080") {
 			e.t.Errorf("got %+v, want only ConnectionsFailing with a target", problems)
 		}
-		e.expect(ingressAddress, membership.Impairment{}, "")
+		e.expect(ingressAddress, verdict.Impairment{}, "")
 	})
 }
 
@@ -136,7 +136,7 @@ func TestOverloadedDirectPortHasNoFault(t *testing.T) {
 		for _, answered := range slices.Repeat([]int{0, 0, 1}, 10) {
 			e.change(func() { e.path = PathResult{Own: answered, Peer: PathAttempts} })
 			e.advance(4 * time.Second)
-			e.expect(serviceAddress, membership.Impairment{}, "")
+			e.expect(serviceAddress, verdict.Impairment{}, "")
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestRestrictedPortSharesTheFaultOfStandIns(t *testing.T) {
 					e.path = PathResult{Own: c.answered, Peer: PathAttempts}
 				})
 
-				want := membership.Impairment{Faults: c.faults, Margin: uint8(c.faults)}
+				want := verdict.Impairment{Faults: c.faults, Margin: uint8(c.faults)}
 				e.advance(15 * time.Second)
 				e.expect(serviceAddress, want, "")
 				e.change(func() { e.clients = counts{} })
@@ -183,7 +183,7 @@ func TestRestrictedPortSharesTheFaultOfStandIns(t *testing.T) {
 
 				e.change(func() { e.path.Own = PathAttempts })
 				e.advance(10 * time.Second)
-				e.expect(serviceAddress, membership.Impairment{}, "")
+				e.expect(serviceAddress, verdict.Impairment{}, "")
 				if e.hasPathTests() {
 					e.t.Error("the tests continue after the repair")
 				}
@@ -193,7 +193,7 @@ func TestRestrictedPortSharesTheFaultOfStandIns(t *testing.T) {
 }
 
 func TestPathFaultLastsUntilTheTestPasses(t *testing.T) {
-	for a, want := range map[netip.Addr]membership.Impairment{
+	for a, want := range map[netip.Addr]verdict.Impairment{
 		serviceAddress: {Faults: 1, Margin: 1},
 		ingressAddress: {Faults: sharedMargin, Margin: sharedMargin},
 	} {
@@ -212,7 +212,7 @@ func TestPathFaultLastsUntilTheTestPasses(t *testing.T) {
 
 			e.change(func() { e.path.Own = PathAttempts })
 			e.advance(2 * time.Second)
-			e.expect(a, membership.Impairment{}, "")
+			e.expect(a, verdict.Impairment{}, "")
 			e.advance(10 * time.Second)
 			if e.hasPathTests() {
 				e.t.Error("the tests continue after the repair")
@@ -238,7 +238,7 @@ func TestFailingPortOfOneTenantDoesNotMoveSharedAddress(t *testing.T) {
 		})
 
 		e.advance(time.Minute)
-		e.expect(ingressAddress, membership.Impairment{Faults: 1, Margin: sharedMargin}, "")
+		e.expect(ingressAddress, verdict.Impairment{Faults: 1, Margin: sharedMargin}, "")
 	})
 }
 
@@ -280,7 +280,7 @@ func TestWarningDoesNotPassToTheNextUserOfAPort(t *testing.T) {
 }
 
 func TestHTTPPortIsTestedWhenItsClientsDisappear(t *testing.T) {
-	for result, want := range map[PathResult]membership.Impairment{
+	for result, want := range map[PathResult]verdict.Impairment{
 		{Peer: PathAttempts}:                    {Faults: sharedMargin, Margin: sharedMargin},
 		{Own: PathAttempts, Peer: PathAttempts}: {},
 		{}:                                      {},

@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 const (
@@ -28,8 +29,10 @@ const (
 	pathMemory = time.Minute
 )
 
-// Peers runs path tests.
+// Peers is the announcer, which runs path tests with the other proxies.
 type Peers interface {
+	// Announces reports whether this proxy attracts traffic for an address.
+	Announces(netip.Addr) bool
 	// TestPath blocks for a few seconds at most. It returns false if no peer took part. canTest reports whether a
 	// proxy with the given address and subnet can stand in for a client.
 	TestPath(ctx context.Context, port netip.AddrPort, canTest func(netip.Prefix) bool) (PathResult, bool)
@@ -60,55 +63,97 @@ func (r PathResult) outcome() pathOutcome {
 	return pathInconclusive
 }
 
+// pathStatus summarizes the path tests of a port.
+type pathStatus int
+
+const (
+	// pathUntested means that no test has finished.
+	pathUntested pathStatus = iota
+	// pathWorks means that only new evidence justifies another test.
+	pathWorks
+	// pathSuspect means that tests fail, but too few of them, or through the peer too.
+	pathSuspect
+	// pathFaulty means that the port fails only on this proxy.
+	pathFaulty
+)
+
 // pathState holds the results of a port's path tests.
 type pathState struct {
 	port    *port
 	running bool
-	// due is the earliest time for the next test, and failedAt the time of the last failure.
+	// due is the earliest time for the next test, or zero before the first. failedAt is the time of the last failure.
 	due, failedAt time.Time
-	// failures counts the failed tests since the last success. ownFailures counts those that the peer passed.
-	failures, ownFailures int
-	// unanswered counts the consecutive failed tests in which neither proxy got an answer.
-	unanswered int
-	// directFailures counts the consecutive tests of a directly forwarded port that failed only here.
-	directFailures int
+	streaks       streaks
 	// isStandIn is true if the tests began on behalf of another port.
 	isStandIn bool
 	// excludesPeers is true if the port's source ranges prevented the last test.
 	excludesPeers bool
 }
 
-func (s *pathState) isFault() bool { return s.ownFailures >= failedPathTests }
+// streaks counts the failed path tests of a port.
+type streaks struct {
+	// failed counts those since the last success. failedHere counts those among them that the peer passed.
+	failed, failedHere int
+	// unanswered counts the consecutive ones in which neither proxy got an answer.
+	unanswered int
+	// disputed counts the consecutive ones of a directly forwarded port that failed only here.
+	disputed int
+}
 
-// isSettled reports whether only new evidence justifies another test.
+func (s *pathState) status() pathStatus {
+	switch {
+	case s.streaks.failedHere >= failedPathTests:
+		return pathFaulty
+	case s.streaks.failed > 0 || s.streaks.disputed > 0:
+		return pathSuspect
+	case s.due.IsZero():
+		return pathUntested
+	default:
+		return pathWorks
+	}
+}
+
+func (s *pathState) isFault() bool { return s.status() == pathFaulty }
+
+// isSettled reports whether the tests end unless clients fail. A stand-in needs no failing clients of its own.
 func (s *pathState) isSettled() bool {
-	awaitsFirstTest := s.isStandIn && s.due.IsZero()
-	return s.failures == 0 && s.directFailures == 0 && !awaitsFirstTest
+	return s.status() == pathWorks || s.status() == pathUntested && !s.isStandIn
 }
 
 func (s *pathState) record(outcome pathOutcome, now time.Time) {
 	switch {
 	case outcome == pathFailedHere:
-		s.ownFailures++
-		s.failures++
+		s.streaks.failedHere++
+		s.streaks.failed++
 		s.failedAt = now
 	case outcome == pathFailed:
-		s.failures++
+		s.streaks.failed++
 		s.failedAt = now
 	case outcome == pathPassed || !s.isFault() || now.Sub(s.failedAt) >= pathMemory:
-		s.failures = 0
-		s.ownFailures = 0
+		s.streaks.failed = 0
+		s.streaks.failedHere = 0
 	}
 
 	s.due = now
-	if s.failures == 0 {
+	if s.streaks.failed == 0 {
 		s.due = now.Add(recentSamples * pathInterval) // Wait for new evidence.
 	}
 }
 
-func pathFault(socket lb.Socket) Finding {
-	return fault("connections to port %d fail through this host, but work through a peer; "+
-		"check the host's routes and firewall", socket.Port)
+// extend returns the length of a streak after the next test.
+func extend(streak int, continues bool) int {
+	if continues {
+		return streak + 1
+	}
+	return 0
+}
+
+func (p *port) pathFault() verdict.Finding {
+	fix := "check the host's routes and firewall"
+	if p.isHTTP || p.NeedsUserSpace() {
+		fix = "check the host's routes, and that its firewall accepts the proxy's private ports (--private-ports)"
+	}
+	return fault("connections to port %d fail through this host, but work through a peer; %s", p.ID.Port, fix)
 }
 
 // needsReturnRoute reports whether the targets must route their replies to the clients of f through the proxy.
@@ -128,6 +173,10 @@ func (p *port) canTestFrom(proxy netip.Prefix) bool {
 	return p.AllowsClient(proxy.Addr())
 }
 
+func (p *port) allowsProbes() bool {
+	return !slices.ContainsFunc(p.pools, func(pool *pool) bool { return pool.NoProbes })
+}
+
 // SetPeers enables path tests. Call it before Run.
 func (m *Monitor) SetPeers(peers Peers) { m.peers = peers }
 
@@ -142,7 +191,7 @@ func (m *Monitor) HasPort(a netip.AddrPort) bool {
 func (m *Monitor) lostPorts() map[lb.Socket]bool {
 	lost := map[lb.Socket]bool{}
 	for socket, s := range m.paths {
-		lost[socket] = s.failures >= 2*failedPathTests && !s.excludesPeers
+		lost[socket] = s.streaks.failed >= 2*failedPathTests && !s.excludesPeers
 	}
 	return lost
 }
@@ -151,7 +200,7 @@ func (m *Monitor) lostPorts() map[lb.Socket]bool {
 func (m *Monitor) unansweredPorts() map[lb.Socket]bool {
 	unanswered := map[lb.Socket]bool{}
 	for socket, s := range m.paths {
-		unanswered[socket] = s.unanswered >= unansweredPathTests && m.traffic.ports[socket].recent.completed == 0
+		unanswered[socket] = s.streaks.unanswered >= unansweredPathTests && m.traffic.ports[socket].recent.completed == 0
 	}
 	return unanswered
 }
@@ -185,7 +234,7 @@ func (m *Monitor) setDropsConfirmed(p *port, confirmed bool) {
 // Otherwise, MaxPathTests would slow down the failover of many addresses.
 func (m *Monitor) confirmQueuedDrops(id lb.TenantID) {
 	for _, s := range m.paths {
-		if s.port.tenant == id && !s.running && s.due.IsZero() {
+		if s.port.tenant == id && !s.running && s.status() == pathUntested {
 			m.setDropsConfirmed(s.port, true)
 		}
 	}
@@ -218,10 +267,9 @@ func (m *Monitor) RestoreFailedPaths(ports []lb.FrontendID) {
 	defer m.mu.Unlock()
 	for _, id := range ports {
 		m.paths[id.Socket()] = &pathState{
-			port:        &port{Frontend: &lb.Frontend{ID: id}},
-			failedAt:    time.Now(),
-			failures:    failedPathTests,
-			ownFailures: failedPathTests,
+			port:     &port{Frontend: &lb.Frontend{ID: id}},
+			failedAt: time.Now(),
+			streaks:  streaks{failed: failedPathTests, failedHere: failedPathTests},
 		}
 		m.invalidate(id.Socket())
 	}
@@ -269,7 +317,7 @@ func (m *Monitor) startPathTests(ctx context.Context) {
 
 	suspects := m.suspectPorts()
 	for socket, p := range suspects {
-		if m.paths[socket] == nil && p.Announce != "" {
+		if m.paths[socket] == nil && p.Announce != "" && p.allowsProbes() {
 			m.paths[socket] = &pathState{port: p}
 		}
 	}
@@ -281,7 +329,7 @@ func (m *Monitor) startPathTests(ctx context.Context) {
 		switch {
 		case s.running:
 			free--
-		case p == nil || p.ID != s.port.ID:
+		case p == nil || p.ID != s.port.ID || !p.allowsProbes():
 			delete(m.paths, socket)
 			m.invalidate(socket)
 		case time.Now().Before(s.due):
@@ -348,23 +396,11 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	}
 
 	wasFault := s.isFault()
-	if outcome == pathFailedHere && p.Forwarding == lb.ForwardDirect && !m.isLimited(p) {
-		s.directFailures++
-	} else {
-		s.directFailures = 0
-	}
-	if outcome != pathPassed && !wasFault && m.mayBeOverloaded(s) {
+	s.streaks.disputed = extend(s.streaks.disputed, outcome == pathFailedHere && p.Forwarding == lb.ForwardDirect && !m.isLimited(p))
+	if !wasFault && m.hasOtherExplanation(s, outcome) {
 		outcome = pathInconclusive
 	}
-	if outcome == pathFailed && (p.isHTTP || s.isStandIn) && !wasFault && !m.traffic.ports[socket].allFail() {
-		outcome = pathInconclusive // This ends the tests of an idle port that admits no proxy.
-	}
-
-	if outcome == pathFailed && tested && result.Peer == 0 {
-		s.unanswered++
-	} else {
-		s.unanswered = 0
-	}
+	s.streaks.unanswered = extend(s.streaks.unanswered, outcome == pathFailed && tested && result.Peer == 0)
 
 	s.record(outcome, time.Now())
 	if s.isFault() != wasFault {
@@ -373,10 +409,21 @@ func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	}
 }
 
+// hasOtherExplanation reports whether a test may have failed although the path works.
+func (m *Monitor) hasOtherExplanation(s *pathState, outcome pathOutcome) bool {
+	if outcome == pathPassed {
+		return false
+	}
+
+	// An idle port may admit no proxy. Without this, its tests would never end.
+	isIdle := (s.port.isHTTP || s.isStandIn) && !m.traffic.ports[s.port.ID.Socket()].allFail()
+	return m.mayBeOverloaded(s) || outcome == pathFailed && isIdle
+}
+
 // mayBeOverloaded reports whether a flood can explain a failed test. The flood would follow the address.
 func (m *Monitor) mayBeOverloaded(s *pathState) bool {
 	// An overloaded host that serves clients also answers a test now and then. Otherwise, the clients are forged.
-	servesClients := m.traffic.ports[s.port.ID.Socket()].recent.completed > 0 && s.directFailures <= disputedPathTests
+	servesClients := m.traffic.ports[s.port.ID.Socket()].recent.completed > 0 && s.streaks.disputed <= disputedPathTests
 	return servesClients || m.isLimited(s.port)
 }
 

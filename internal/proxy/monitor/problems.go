@@ -74,17 +74,16 @@ func (m *Monitor) Resume(config *lb.Config) Problems {
 // checks that exceed their tenant's quota. Call it once per Interval, and not concurrently.
 func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 	now := time.Now()
-	if !m.hasAnnouncedAddresses() { // Otherwise, Run reads them more often.
+	if !m.hasMovableAddresses() { // Otherwise, Run reads them more often.
 		m.readPathFaults()
 	}
 	m.readRefusals()
-	config := m.startRound()
-	if config == nil {
+	if config := m.startRound(); config == nil {
 		return nil
 	}
 
 	m.diagnosis.checkHealth(now)
-	m.surveyTargets(config.Health, now)
+	m.surveyTargets(now)
 	m.checkReturnPaths()
 	return m.diagnosis.problems(m.options.Name, slowed)
 }
@@ -154,11 +153,15 @@ func (d *diagnosis) problems(proxy string, slowed map[lb.TenantID]map[lb.Check]b
 		for _, r := range t.Routes {
 			report(lb.KindRoute, r.Name, d.routeFailure(id, r))
 		}
+		failures, closedPorts := d.frontendFailures(id, t.Frontends)
 		for _, f := range t.Frontends {
-			report(lb.KindLoadBalancer, f.ID.LoadBalancer, d.frontendFailure(id, f))
+			report(lb.KindLoadBalancer, f.ID.LoadBalancer, failures[f])
 		}
 		for _, f := range t.HTTPFrontends {
 			report(lb.KindLoadBalancer, f.ID.LoadBalancer, limitFailure(d.httpLimited[id]))
+		}
+		for _, f := range t.Frontends {
+			report(lb.KindLoadBalancer, f.ID.LoadBalancer, closedPorts[f])
 		}
 		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 			report(lb.KindLoadBalancer, f.ID.LoadBalancer, d.frontendWarning(id, f))
@@ -228,6 +231,40 @@ func (d *diagnosis) podWarning(ref dataplane.PoolRef) failure {
 		return s.podWarning
 	}
 	return failure{}
+}
+
+// frontendFailures returns the failures of a tenant's ports. Targets need not listen on every port of their
+// Service, such as one for debugging or passive FTP. So if another port of the same LoadBalancer and address
+// works, an unreachable port gets a warning instead.
+func (d *diagnosis) frontendFailures(tenant lb.TenantID, frontends []*lb.Frontend) (failures, warnings map[*lb.Frontend]failure) {
+	type endpoint struct {
+		loadBalancer string
+		address      netip.Addr
+	}
+	failures, warnings = map[*lb.Frontend]failure{}, map[*lb.Frontend]failure{}
+	hasOpenPort := map[endpoint]bool{}
+	for _, f := range frontends {
+		if found := d.frontendFailure(tenant, f); found.reason != "" {
+			failures[f] = found
+		} else if s := d.pools[dataplane.PoolRef{Tenant: tenant, Pool: f.Pool}]; s != nil && s.isKnownToListen() {
+			hasOpenPort[endpoint{f.ID.LoadBalancer, f.ID.Address}] = true
+		}
+	}
+
+	for f, found := range failures {
+		isClosed := found.reason == clusterv1.ReasonNoHealthyTargets || found.reason == clusterv1.ReasonTargetsUnreachable
+		if isClosed && hasOpenPort[endpoint{f.ID.LoadBalancer, f.ID.Address}] {
+			warnings[f] = failuref(clusterv1.ReasonBackendFailing, "cannot connect to the targets of port %d, although other ports work", f.ID.Port)
+			delete(failures, f)
+		}
+	}
+	return failures, warnings
+}
+
+// isKnownToListen reports whether a health check or test connection covers the pool's port, and has not failed.
+func (s *poolState) isKnownToListen() bool {
+	isTested := s.hasUncheckedPort() || s.acceptsTCP && s.isChecked() && s.Check.Port == s.Port
+	return isTested && s.failure.reason == ""
 }
 
 // frontendFailure returns why a port loses traffic. A port with weighted backends fails if all of them do, or
@@ -333,8 +370,8 @@ func (r *refusals) update(usage map[lb.TenantID]dataplane.Usage, now time.Time) 
 func (m *Monitor) readRefusals() {
 	m.refusalsMu.Lock()
 	defer m.refusalsMu.Unlock()
-	layer4 := dataplane.LimitersOf(m.options.Dataplane).Usage()
-	http := dataplane.LimitersOf(m.options.HTTP).Usage()
+	layer4 := m.options.Layer4.usage()
+	http := m.options.HTTP.usage()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -345,11 +382,10 @@ func (m *Monitor) readRefusals() {
 // checkReturnPaths records the faulty targets that the data plane reports twice in a row.
 func (m *Monitor) checkReturnPaths() {
 	d := &m.diagnosis
-	monitor, ok := m.options.Dataplane.(dataplane.TargetMonitor)
-	if !ok {
+	if m.options.Layer4.Targets == nil {
 		return
 	}
-	observed, err := monitor.TargetFaults()
+	observed, err := m.options.Layer4.Targets.TargetFaults()
 	if err != nil {
 		m.options.Logger.Debug("failed to check the data plane for targets that lose connections", "err", err)
 		return

@@ -15,7 +15,7 @@ import (
 )
 
 // refusingHTTP is an HTTP data plane that has refused a connection of the tenant "shop".
-type refusingHTTP struct{ dataplane.HTTP }
+type refusingHTTP struct{}
 
 func (refusingHTTP) Usage() map[lb.TenantID]dataplane.Usage {
 	return map[lb.TenantID]dataplane.Usage{"shop": {Rejected: 1}}
@@ -27,7 +27,7 @@ func TestHTTPConnectionLimitIsReported(t *testing.T) {
 		for _, id := range []lb.TenantID{"shop", "blog"} {
 			config.Tenants[id] = &lb.Snapshot{HTTPFrontends: []*lb.Frontend{{ID: lb.FrontendID{Tenant: id, LoadBalancer: "ingress"}}}}
 		}
-		m := New(Options{HTTP: refusingHTTP{}})
+		m := New(Options{HTTP: Evidence{Limits: refusingHTTP{}}})
 
 		problems := round(m, config)
 		shop := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "ingress"}
@@ -43,8 +43,6 @@ func TestHTTPConnectionLimitIsReported(t *testing.T) {
 
 // faultyDataplane reports fixed faults for the pool of twoNodeConfig.
 type faultyDataplane struct {
-	dataplane.Dataplane
-	dataplane.PathMonitor
 	path    dataplane.PathFault
 	targets []dataplane.TargetFault
 }
@@ -105,7 +103,7 @@ func TestMonitorTestsOnlyCurrentPools(t *testing.T) {
 func TestPartialLossNamesTheTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dp := &faultyDataplane{targets: []dataplane.TargetFault{{Address: netip.MustParseAddr("10.0.0.2"), Cause: "is silent"}}}
-		m := New(Options{Name: "edge-1", Dataplane: dp, Probe: func(lb.Probe) error { return nil }})
+		m := New(Options{Name: "edge-1", Layer4: Evidence{Paths: dp, Targets: dp}, Probe: func(lb.Probe) error { return nil }})
 		config := twoNodeConfig(lb.ForwardNAT)
 
 		if got := round(m, config); len(got) > 0 {
@@ -127,7 +125,7 @@ func TestPartialLossNamesTheTarget(t *testing.T) {
 func TestDirectForwardingIgnoresFaultsOfNAT(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, fault := range []dataplane.PathFault{dataplane.ForwardDropped, dataplane.SourcePortsExhausted} {
-			m := New(Options{Dataplane: &faultyDataplane{path: fault}, Probe: func(lb.Probe) error { return syscall.ECONNREFUSED }})
+			m := New(Options{Layer4: Evidence{Paths: &faultyDataplane{path: fault}}, Probe: func(lb.Probe) error { return syscall.ECONNREFUSED }})
 			config := twoNodeConfig(lb.ForwardDirect)
 			for range 10 {
 				if got := round(m, config); len(got) > 0 {
@@ -157,7 +155,8 @@ func TestMonitorCoversAllPoolsWithinItsBudget(t *testing.T) {
 		reported := 0
 		for range 25 {
 			reported = len(round(m, config))
-			if n := connects.Swap(0); n > 2*connectsPerRound {
+			const queues, targets = 2, 2
+			if n := connects.Swap(0); n > queues*targets*connectsPerRound {
 				t.Fatalf("%d connections in one round", n)
 			}
 		}
@@ -257,6 +256,24 @@ func TestUnreachableReadyPodIsAWarning(t *testing.T) {
 			expect(failureGrace, want)
 			e.setHealth(lb.Healthy, lb.Healthy)
 			expect(Interval, "")
+		})
+	}
+}
+
+func TestClosedPortBesideOpenOneIsAWarning(t *testing.T) {
+	for protocol, want := range map[lb.Protocol]string{lb.TCP: clusterv1.ReasonBackendFailing, lb.UDP: clusterv1.ReasonTargetsUnreachable} {
+		run(t, func(e *env) {
+			other := frontend("web", serviceAddress)
+			other.ID.Protocol, other.ID.Port, other.Pool = protocol, 21, "other"
+			shop := e.tenants["shop"]
+			shop.Pools["other"] = &lb.Pool{ID: "other", Group: "nodes", Port: nodePort + 1, Check: check}
+			e.tenants["shop"] = &lb.Snapshot{Frontends: append(shop.Frontends, other), Pools: shop.Pools, Groups: shop.Groups}
+			e.setHealth(lb.Healthy, lb.Healthy)
+			e.change(func() { e.refusedPort = nodePort })
+
+			if got := e.diagnoseFor(30 * time.Second)[shopService]; got.Reason != want {
+				e.t.Errorf("beside a %s port: got %+v, want reason %s", protocol, got, want)
+			}
 		})
 	}
 }

@@ -22,7 +22,7 @@ func (p *port) kind() pathKind {
 }
 
 func (p *port) canStandInFor(restricted *port) bool {
-	return len(p.Sources) == 0 && p.Announce != "" && p.kind() == restricted.kind()
+	return len(p.Sources) == 0 && p.Announce != "" && p.allowsProbes() && p.kind() == restricted.kind()
 }
 
 // outcomeOfStandIns replaces a test of a restricted port. Other ports are weak evidence, so a fault begins

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
@@ -19,7 +18,8 @@ import (
 const (
 	// A pool fails its test if targetsPerTest of its targets do.
 	targetsPerTest = 3
-	connectTimeout = time.Second
+	// A recheck decides where an address goes, so it cannot wait for the second SYN, as a survey does.
+	recheckTimeout, surveyTimeout = time.Second, 2 * time.Second
 	// retestInterval is the time between the tests of a pool that fails.
 	retestInterval = 5 * time.Second
 	// testsPerTenant limits concurrent tests. One tenant's silent targets do not delay another's tests.
@@ -27,18 +27,52 @@ const (
 
 	// connectRounds is the time between test connections to a working pool, as a multiple of Interval.
 	connectRounds = 2
-	surveyTimeout = 2 * time.Second
-	// connectsPerRound limits the test connections per Interval, separately for working and failing pools.
+	// surveyWait is how long a round of Diagnose waits for its tests. Later results count in the next round.
+	surveyWait = Interval - time.Second
+	// connectsPerRound limits the surveys per Interval, separately for working and failing pools.
 	connectsPerRound = 100
 )
 
-// test is a connection attempt to the targets of a pool. A test that fails is repeated until it passes.
+// purpose says why a pool is tested.
+type purpose int
+
+const (
+	// survey is the periodic test of the port that gets the traffic.
+	survey purpose = iota
+	// recheck follows a suspicion. It also repeats the health check, whose last result may be some seconds old.
+	recheck
+)
+
+// test is a connection attempt to the targets of a pool. If it fails and an address depends on the pool,
+// it is repeated until it passes.
 type test struct {
-	// due is when the test runs next. result is set while it runs.
-	due    time.Time
-	result chan error
+	purpose purpose
+	// due is the earliest time for the next run. finished is closed at the end of the first.
+	due      time.Time
+	running  bool
+	finished chan struct{}
 	// failure is the first error since the pool last worked, or "".
 	failure string
+}
+
+// targetResult is the result of testing one target.
+type targetResult struct {
+	target lb.Target
+	// checkErr is the error of the health check. If that passed, connectErr is that of the port for the traffic.
+	checkErr, connectErr error
+}
+
+// failure returns why clients cannot use the target, or nil. A lack of resources on this host proves nothing.
+func (r targetResult) failure(p *pool) error {
+	switch {
+	case health.IsLocalError(r.checkErr) || health.IsLocalError(r.connectErr):
+		return nil
+	case r.checkErr != nil:
+		return fmt.Errorf("%s: %w", netip.AddrPortFrom(r.target.DisplayAddress(), p.Check.Port), r.checkErr)
+	case p.isFailure(r.connectErr):
+		return fmt.Errorf("%s: %w", netip.AddrPortFrom(r.target.DisplayAddress(), p.Port), r.connectErr)
+	}
+	return nil
 }
 
 // confirmation is a call to Confirm that waits for its tests.
@@ -53,15 +87,17 @@ func (m *Monitor) suspect(ref dataplane.PoolRef) {
 	if t == nil {
 		return
 	}
-	if p := t.pools[ref.Pool]; p != nil && p.announced && !p.isNew() {
-		t.scheduleTest(ref.Pool)
+	if p := t.pools[ref.Pool]; p != nil && p.movable && !p.isNew() {
+		t.scheduleTest(ref.Pool, recheck)
 	}
 }
 
-func (t *tenant) scheduleTest(id lb.PoolID) {
+func (t *tenant) scheduleTest(id lb.PoolID, why purpose) *test {
 	if t.tests[id] == nil {
-		t.tests[id] = &test{}
+		t.tests[id] = &test{finished: make(chan struct{})}
 	}
+	t.tests[id].purpose = max(t.tests[id].purpose, why)
+	return t.tests[id]
 }
 
 // TestAll makes every pool count as unchecked until the port for its traffic has been tested.
@@ -99,7 +135,7 @@ func (m *Monitor) Confirm(a netip.Addr) bool {
 		pools := t.poolsBehind(a)
 		if isNew {
 			for _, id := range pools {
-				t.scheduleTest(id)
+				t.scheduleTest(id, recheck)
 			}
 		}
 		if slices.ContainsFunc(pools, t.awaitsTest) {
@@ -108,7 +144,7 @@ func (m *Monitor) Confirm(a netip.Addr) bool {
 	}
 
 	// One tenant's result cannot move a shared address, so its slow targets must not delay the others.
-	complete := pending == 0 || m.isShared(a) && pending < sharedMargin
+	complete := (pending == 0 || m.isShared(a) && pending < sharedMargin) && !m.outdated
 	if complete {
 		delete(m.confirmations, a)
 	}
@@ -127,24 +163,24 @@ func (t *tenant) poolsBehind(a netip.Addr) []lb.PoolID {
 	return pools
 }
 
-// advanceTests records the results of finished tests, and starts those that are due.
-func (m *Monitor) advanceTests() {
+// expireConfirmations forgets the calls to Confirm that were not repeated.
+func (m *Monitor) expireConfirmations() {
 	for a, c := range m.confirmations {
 		if !c.awaited {
 			delete(m.confirmations, a)
 		}
 		c.awaited = false
 	}
+}
 
-	for _, t := range m.tenants {
-		for id, test := range t.tests {
-			switch {
-			case len(test.result) > 0:
-				t.runningTests--
-				m.finishTest(t, id, <-test.result)
-			case test.result == nil && t.runningTests < testsPerTenant && !time.Now().Before(test.due):
-				m.startTest(t, id)
-			}
+func (m *Monitor) startDueTests(t *tenant) {
+	now := time.Now()
+	for id, test := range t.tests {
+		if t.runningTests >= testsPerTenant {
+			return
+		}
+		if !test.running && !now.Before(test.due) {
+			m.startTest(t, id)
 		}
 	}
 }
@@ -156,11 +192,39 @@ func (m *Monitor) startTest(t *tenant, id lb.PoolID) {
 		return
 	}
 
-	statuses := m.config.Health
-	result := make(chan error, 1)
-	t.tests[id].result = result
+	test := t.tests[id]
+	test.running = true
 	t.runningTests++
-	go func() { result <- m.testPool(p, statuses) }()
+	statuses, suspect, why := m.config.Health, t.suspects[id], test.purpose
+	canMoveAddress := p.movable && (why == recheck || !p.isNew())
+	go func() {
+		first, err := m.testPool(p, pickTargets(p, statuses, suspect), why)
+		if !canMoveAddress {
+			err = nil
+		}
+
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		t.runningTests--
+		m.recordResult(t, p, first)
+		m.finishTest(t, id, err)
+		m.startDueTests(t)
+	}()
+}
+
+// recordResult keeps the result of a connection to the port that gets the traffic, for Diagnose.
+func (m *Monitor) recordResult(t *tenant, p *pool, r targetResult) {
+	hasConnected := r.target.Address.IsValid() && p.hasUncheckedPort() && r.checkErr == nil
+	if !hasConnected || health.IsLocalError(r.connectErr) {
+		return
+	}
+
+	m.results[p.ref] = r
+	if p.isFailure(r.connectErr) {
+		t.suspects[p.ref.Pool] = r.target.Address
+	} else {
+		delete(t.suspects, p.ref.Pool)
+	}
 }
 
 func (m *Monitor) finishTest(t *tenant, id lb.PoolID, err error) {
@@ -171,65 +235,73 @@ func (m *Monitor) finishTest(t *tenant, id lb.PoolID, err error) {
 		m.outdated = true
 	}
 	delete(t.unproven, id)
+	if !wasFailing {
+		close(test.finished)
+	}
 
 	if err == nil {
 		delete(t.tests, id)
 		return
 	}
-	test.result = nil
+	test.running = false
 	test.due = time.Now().Add(retestInterval)
 	if !wasFailing {
 		test.failure = err.Error()
 	}
 }
 
-// testPool returns nil as soon as a target works. It also returns nil if no target is healthy, because
-// that counts as a fault already.
-func (m *Monitor) testPool(p *pool, statuses lb.Health) error {
+// pickTargets returns random targets that pass their health check. The suspect comes first if it is among those.
+func pickTargets(p *pool, statuses lb.Health, suspect netip.Addr) []lb.Target {
 	targets := slices.DeleteFunc(lb.Eligible(p.group, p.Pool, statuses), func(target lb.Target) bool {
 		return statuses.Status(p.Check, target.Address) == lb.Unhealthy
 	})
-	targets = sample(targets, targetsPerTest)
+	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+	if i := slices.IndexFunc(targets, func(target lb.Target) bool { return target.Address == suspect }); i > 0 {
+		targets[0], targets[i] = targets[i], targets[0]
+	}
+	return targets[:min(len(targets), targetsPerTest)]
+}
 
-	results := make(chan error, len(targets))
-	for _, target := range targets {
-		go func() { results <- m.testTarget(p, target) }()
+// testPool tests the first target, and the others if that one fails. The error is nil if any of them works. It is
+// also nil without targets, because that counts as a fault already.
+func (m *Monitor) testPool(p *pool, targets []lb.Target, why purpose) (first targetResult, err error) {
+	if len(targets) == 0 {
+		return targetResult{}, nil
+	}
+	first = m.testTarget(p, targets[0], why)
+	if first.failure(p) == nil {
+		return first, nil
 	}
 
-	var err error
-	for range targets {
-		err = <-results
-		if err == nil || health.IsLocalError(err) {
-			return nil
+	others := make(chan error, len(targets))
+	for _, target := range targets[1:] {
+		go func() { others <- m.testTarget(p, target, why).failure(p) }()
+	}
+	for range targets[1:] {
+		if <-others == nil {
+			return first, nil
 		}
 	}
-	return err
+	return first, first.failure(p)
 }
 
-// testTarget runs the pool's health check, and connects to the port that gets the traffic.
-func (m *Monitor) testTarget(p *pool, target lb.Target) error {
-	check := p.Check
-	check.Timeout = min(check.Timeout, retestInterval)
-	if err := m.options.Probe(lb.Probe{Check: check, Address: target.Address}); err != nil {
-		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target.DisplayAddress(), check.Port), err)
-	}
-	if !p.hasUncheckedPort() {
-		return nil
+func (m *Monitor) testTarget(p *pool, target lb.Target, why purpose) targetResult {
+	result := targetResult{target: target}
+	connect := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: surveyTimeout}
+	if why == recheck {
+		check := p.Check
+		check.Timeout = min(check.Timeout, retestInterval)
+		result.checkErr = m.options.Probe(lb.Probe{Check: check, Address: target.Address})
+		connect.Timeout = recheckTimeout
 	}
 
-	if err := m.connect(p, target.Address, connectTimeout); p.isFailure(err) {
-		return fmt.Errorf("%s: %w", netip.AddrPortFrom(target.DisplayAddress(), p.Port), err)
+	if result.checkErr == nil && p.hasUncheckedPort() {
+		result.connectErr = m.options.Probe(lb.Probe{Check: connect, Address: target.Address})
 	}
-	return nil
+	return result
 }
 
-// connect opens an empty connection to the port that gets the traffic.
-func (m *Monitor) connect(p *pool, target netip.Addr, timeout time.Duration) error {
-	check := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: timeout, ProxyProtocol: p.proxyProtocol}
-	return m.options.Probe(lb.Probe{Check: check, Address: target})
-}
-
-// isFailure reports whether a result of connect applies to clients too. With source IP preservation, a
+// isFailure reports whether the result of a test connection applies to clients too. With source IP preservation, a
 // target's firewall may allow the clients but drop the proxy's own address.
 func (p *pool) isFailure(err error) bool {
 	return err != nil && (!p.PreserveSourceIP || errors.Is(err, syscall.ECONNREFUSED))
@@ -240,7 +312,7 @@ type poolState struct {
 	*pool
 	// seen and due are rounds of Diagnose: the last that found the pool, and that of its next test connection.
 	seen, due int
-	// suspect is the target whose last test connection failed. It is tested until it recovers or is removed.
+	// suspect is the target that failure names.
 	suspect netip.Addr
 	// ignoresProxies is true if the last test connection failed in a way that need not affect clients.
 	ignoresProxies bool
@@ -289,9 +361,9 @@ func (s *poolState) pass() {
 	s.resumed = false
 }
 
-// surveyTargets opens a test connection to the least recently tested pools. Idle Services and standby
-// proxies have no clients whose connections would show a fault.
-func (m *Monitor) surveyTargets(statuses lb.Health, now time.Time) {
+// surveyTargets tests the least recently tested pools, and records the results of all tests. Idle
+// Services and standby proxies have no clients whose connections would show a fault.
+func (m *Monitor) surveyTargets(now time.Time) {
 	d := &m.diagnosis
 	var working, failing []*poolState
 	for _, s := range d.pools {
@@ -304,50 +376,71 @@ func (m *Monitor) surveyTargets(statuses lb.Health, now time.Time) {
 		}
 	}
 
-	var wg sync.WaitGroup
+	var due []*poolState
 	for _, queue := range [][]*poolState{working, failing} {
 		slices.SortFunc(queue, func(a, b *poolState) int { return a.due - b.due })
-		for _, s := range takeInTurns(queue, connectsPerRound, func(s *poolState) lb.TenantID { return s.ref.Tenant }) {
-			s.due = d.round + connectRounds
-			wg.Go(func() { m.surveyPool(s, statuses, now) })
+		due = append(due, takeInTurns(queue, connectsPerRound, func(s *poolState) lb.TenantID { return s.ref.Tenant })...)
+	}
+	for _, s := range due {
+		s.due = d.round + connectRounds
+	}
+
+	waitForAll(m.startSurveys(due), surveyWait)
+	for ref, result := range m.takeResults() {
+		if s := d.pools[ref]; s != nil && s.hasUncheckedPort() && d.indexes[ref.Tenant].hasUsableTarget(s.pool) {
+			s.record(result, now)
 		}
 	}
-	wg.Wait()
 }
 
-// surveyPool connects to the target that failed last time, or else to a random one.
-func (m *Monitor) surveyPool(s *poolState, statuses lb.Health, now time.Time) {
-	targets := lb.Eligible(s.group, s.Pool, statuses)
-	if len(targets) == 0 {
-		return
+// startSurveys returns a channel for each test, which is closed when it has a result.
+func (m *Monitor) startSurveys(pools []*poolState) (finished []<-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range pools {
+		if t := m.tenants[s.ref.Tenant]; t != nil {
+			finished = append(finished, t.scheduleTest(s.ref.Pool, survey).finished)
+		}
 	}
-	i := slices.IndexFunc(targets, func(target lb.Target) bool { return target.Address == s.suspect })
-	if i < 0 {
-		i = rand.N(len(targets))
+	for _, t := range m.tenants {
+		m.startDueTests(t)
 	}
-	target := targets[i]
+	return finished
+}
 
-	err := m.connect(s.pool, target.Address, surveyTimeout)
-	if health.IsLocalError(err) {
-		return
+func waitForAll(channels []<-chan struct{}, timeout time.Duration) {
+	expired := time.After(timeout)
+	for _, c := range channels {
+		select {
+		case <-c:
+		case <-expired:
+			return
+		}
 	}
-	if !s.isFailure(err) {
-		s.ignoresProxies = err != nil
+}
+
+func (m *Monitor) takeResults() map[dataplane.PoolRef]targetResult {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	results := m.results
+	m.results = map[dataplane.PoolRef]targetResult{}
+	return results
+}
+
+func (s *poolState) record(r targetResult, now time.Time) {
+	if !s.isFailure(r.connectErr) {
+		s.ignoresProxies = r.connectErr != nil
 		s.pass()
 		return
 	}
 
 	f := failuref(clusterv1.ReasonTargetsUnreachable, "cannot connect to %s at %s (%v), although that target passes its health check",
-		target.Name, netip.AddrPortFrom(target.DisplayAddress(), s.Port), err)
-	if s.suspect == target.Address && s.failure.reason == f.reason {
+		r.target.Name, netip.AddrPortFrom(r.target.DisplayAddress(), s.Port), r.connectErr)
+	if s.suspect == r.target.Address && s.failure.reason == f.reason {
 		f = s.failure // Varying errors must not cause API writes.
 	}
-	s.suspect = target.Address
+	s.suspect = r.target.Address
 	s.fail(now, f)
-
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.suspect(s.ref)
 }
 
 // takeInTurns returns up to n elements of a queue: the first of each tenant, then the second, and so on.
@@ -362,11 +455,5 @@ func takeInTurns[T any](queue []T, n int, tenantOf func(T) lb.TenantID) []T {
 		}
 	}
 	all := slices.Concat(turns...)
-	return all[:min(len(all), n)]
-}
-
-// sample returns up to n random elements. It reorders its argument.
-func sample[T any](all []T, n int) []T {
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all[:min(len(all), n)]
 }

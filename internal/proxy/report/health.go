@@ -83,11 +83,25 @@ type groupCheck struct {
 	check lb.Check
 }
 
+// groupTarget identifies a target within one TargetGroup.
+type groupTarget struct {
+	groupUID string
+	key      lb.TargetKey
+}
+
+// closedPort is the failed TCP check of a Pod.
+type closedPort struct {
+	target groupTarget
+	entry  v1alpha1.ReportedTarget
+}
+
 // evaluateTenant computes one tenant's health entries. previous is the last result, or nil.
 func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks, statuses lb.Health, now time.Time, previous *tenantHealth) *tenantHealth {
 	h := &tenantHealth{snapshot: t, checks: checks, uses: map[lb.Check]struct{}{}, unchecked: map[lb.Probe]time.Time{}}
 	var out []v1alpha1.ReportedTarget
 	done := make(map[groupCheck]bool)
+	listening := map[groupTarget]bool{}
+	var closedPorts []closedPort
 	for _, p := range t.Pools {
 		gc := groupCheck{p.Group, p.Check}
 		g := t.Groups[p.Group]
@@ -102,7 +116,11 @@ func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks,
 				continue
 			}
 			v := statuses.Status(p.Check, m.Address)
+			checksPodPort := m.IsPod && p.Check.Kind == lb.CheckTCP
 			if v == lb.Healthy {
+				if checksPodPort {
+					listening[groupTarget{m.GroupUID, m.Key()}] = true
+				}
 				continue
 			}
 			probe := lb.Probe{Check: p.Check, Address: m.Address}
@@ -125,7 +143,17 @@ func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks,
 			} else if x.explain != nil {
 				e.Message = truncate(x.explain(probe), 1024)
 			}
-			out = append(out, e)
+			if checksPodPort && v == lb.Unhealthy {
+				closedPorts = append(closedPorts, closedPort{groupTarget{m.GroupUID, m.Key()}, e})
+			} else {
+				out = append(out, e)
+			}
+		}
+	}
+	// A Pod that listens on another port of its Service is not unhealthy. The monitor warns of the closed port.
+	for _, closed := range closedPorts {
+		if !listening[closed.target] {
+			out = append(out, closed.entry)
 		}
 	}
 	out = append(out, x.unresolved(t)...)

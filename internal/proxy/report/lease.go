@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -19,9 +20,8 @@ import (
 )
 
 const (
-	// RenewInterval is the time between Lease renewals. LeaseDuration is how long each is valid.
-	RenewInterval = 10 * time.Second
-	LeaseDuration = 30 * time.Second
+	// RenewInterval is the time between Lease renewals.
+	RenewInterval = verdict.RenewInterval
 	// MinRenewInterval rate-limits the renewals that managers request.
 	MinRenewInterval = time.Second
 	// renewalsPerCount is the number of Lease renewals after which the proxy recounts the hub's
@@ -89,6 +89,7 @@ func (l *Lease) Step(ctx context.Context) {
 		return
 	}
 	pause, request := RenewInterval, l.r.self.RenewRequest()
+	sent := time.Now()
 	l.err = l.renew(ctx)
 	switch {
 	case ctx.Err() != nil:
@@ -101,6 +102,9 @@ func (l *Lease) Step(ctx context.Context) {
 		pause = l.o.Jitter(backoff.Exponential(100*time.Millisecond, 2*time.Second, l.failures), 0.5, 1)
 	default:
 		l.failures = 0
+		if l.o.Monitor != nil {
+			l.o.Monitor.LeaseRenewed(sent)
+		}
 		if request != l.handledRequest {
 			l.handledRequest = request
 			pause = l.o.Jitter(pause, 0.5, 1) // All proxies get a manager's renewal request at once, so spread out their next renewals.
@@ -183,7 +187,7 @@ func (l *Lease) fill(to *coordinationv1.Lease, versions string, seq int64) *coor
 		to.Spec.AcquireTime = &now
 	}
 	to.Spec.HolderIdentity = &l.instanceID
-	to.Spec.LeaseDurationSeconds = ptr.To(int32(LeaseDuration / time.Second))
+	to.Spec.LeaseDurationSeconds = ptr.To(int32(verdict.LeaseDuration / time.Second))
 	to.Spec.RenewTime = &now
 	return to
 }

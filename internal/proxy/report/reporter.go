@@ -57,8 +57,9 @@ type Options struct {
 	Names NameErrors
 	// Announcer adds the state of address announcement to a status. It may be nil.
 	Announcer interface{ Describe(*v1alpha1.ProxyStatus) }
-	// Tunnels may be nil.
+	// Tunnels and Monitor may be nil.
 	Tunnels Tunnels
+	Monitor Monitor
 	Logger  *slog.Logger
 	Metrics *Metrics
 	// Jitter randomizes delays, like backoff.Jitter.
@@ -75,6 +76,14 @@ type Tunnels interface {
 	Unreachable() map[string][]int32
 	// AwaitsFirstPings is true for a few seconds after a restart, unless all connectors answer earlier.
 	AwaitsFirstPings() bool
+}
+
+// Monitor keeps the proxy's verdict. *monitor.Monitor implements it.
+type Monitor interface {
+	// LeaseRenewed records the time at which a successful renewal was sent.
+	LeaseRenewed(time.Time)
+	// ImpairedAddresses returns the value of that status field. The result is immutable.
+	ImpairedAddresses() []v1alpha1.ImpairedAddress
 }
 
 // NameErrors returns the error from the last lookup of a DNS name, if any.
@@ -130,8 +139,6 @@ type Reporter struct {
 	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
 	// it.
 	interval atomic.Int64
-	// repairErr points to the last argument of SetRepairError.
-	repairErr atomic.Pointer[error]
 	// due is when the Reporter runs next, unless an event wakes it earlier.
 	due time.Time
 }
@@ -149,20 +156,12 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 	r := &Reporter{o: o, instanceID: instanceID, log: o.Logger, self: self, updates: newQueue(), inbox: inbox, file: file, markerErrGeneration: -1, reports: newReports(o, instanceID), due: time.Now()}
 	r.registeredGeneration.Store(unregistered)
 	r.interval.Store(int64(minStatusInterval))
-	r.repairErr.Store(new(error))
 	return r
 }
 
 // Submit queues the result of a data plane update for reporting. It never blocks, and may be called
 // from any goroutine.
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
-
-// SetRepairError sets why the proxy cannot restore its rules or addresses, or clears that with nil. It may
-// be called from any goroutine.
-func (r *Reporter) SetRepairError(err error) {
-	r.repairErr.Store(&err)
-	wake.Signal(r.self.WakeReporter)
-}
 
 // Run reports the proxy's status to the hub until ctx is done. Call Flush afterwards.
 func (r *Reporter) Run(ctx context.Context) {

@@ -58,6 +58,21 @@ type State struct {
 	// HTTPError is set if an update of the HTTP data plane failed or stalled. That data plane may then
 	// serve an earlier configuration.
 	HTTPError error
+	// RepairError is set if the proxy cannot restore its rules or addresses.
+	RepairError error
+}
+
+// Fitness returns that part of the proxy's verdict. The HTTP data plane does not count: a slow one keeps
+// serving, and a stopped one impairs only the addresses that have HTTP ports.
+func (s *State) Fitness() v1alpha1.ProxyFitness {
+	switch {
+	case s.Fence != nil:
+		return v1alpha1.ProxyStopping
+	case s.ApplyError != nil || s.RepairError != nil:
+		return v1alpha1.ProxyFailing
+	default:
+		return v1alpha1.ProxyFit
+	}
 }
 
 // frontends returns the number of frontends (combinations of address, protocol and port) that the

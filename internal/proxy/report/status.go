@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/util/wake"
@@ -254,6 +255,9 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 	if !equality.Semantic.DeepEqual(s.object.Status.Tunnel, next.Tunnel) {
 		s.lazy(now)
 	}
+	if s.object.Status.Fitness != next.Fitness || !slices.Equal(s.object.Status.ImpairedAddresses, next.ImpairedAddresses) {
+		s.urgent = true // External load balancers follow these fields.
+	}
 	if r.reports.statusUrgent || !slices.Equal(s.object.Status.UnconfirmedNamespaces, next.UnconfirmedNamespaces) {
 		s.urgent = true
 	}
@@ -350,6 +354,7 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		Dataplane:               r.o.Dataplane,
 		MissingKernelFeatures:   slices.Clone(r.o.MissingKernelFeatures),
 		Phase:                   v1alpha1.ProxyServing,
+		Fitness:                 r.state.Fitness(),
 		Epoch:                   r.epoch(),
 		ResyncedEpoch:           r.inbox.Identity().ResyncedEpoch,
 		AppliedResourceVersions: r.state.Versions.ByName(),
@@ -359,6 +364,9 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		Announcement:            r.lastAnnouncement(r.status.object),
 		Tunnel:                  r.tunnelStatus(),
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
+	}
+	if r.o.Monitor != nil {
+		st.ImpairedAddresses = r.o.Monitor.ImpairedAddresses()
 	}
 	if r.o.Announcer != nil {
 		r.o.Announcer.Describe(&st)
@@ -375,7 +383,7 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		// up to date.
 		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
-	repairErr := *r.repairErr.Load()
+	stoppedServer := slices.IndexFunc(r.state.Rejected, func(p lb.Problem) bool { return p.OfHost })
 	switch {
 	case r.state.Decommissioning:
 		// Report phase Starting so that new LoadBalancers can become ready without this proxy. The
@@ -397,8 +405,11 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane failed to apply the new configuration and keeps the previous one: %v", r.state.ApplyError))
 	case r.state.HTTPError != nil:
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the HTTP data plane has not confirmed the new configuration and may still serve the previous one: %v", r.state.HTTPError))
-	case repairErr != nil:
-		setReady(&st, metav1.ConditionFalse, ReasonRepairFailed, fmt.Sprintf("failed to restore rules or addresses: %v", repairErr))
+	case r.state.RepairError != nil:
+		setReady(&st, metav1.ConditionFalse, ReasonRepairFailed, fmt.Sprintf("failed to restore rules or addresses: %v", r.state.RepairError))
+	case stoppedServer >= 0:
+		p := r.state.Rejected[stoppedServer]
+		setReady(&st, metav1.ConditionFalse, p.Reason, "the proxy serves no HTTP port: "+p.Message)
 	default:
 		setReady(&st, metav1.ConditionTrue, ReasonServing, r.servingMessage())
 	}

@@ -64,7 +64,9 @@ type Options struct {
 	Recheck func(matches func(netip.Addr) bool)
 	// SetConnecting receives the tenants for which a starting proxy waits. The last call has none.
 	SetConnecting func([]lb.TenantID)
-	Logger        *slog.Logger
+	// SetReachable receives whether a connector answers, for each other tenant that has published keys.
+	SetReachable func(map[lb.TenantID]bool)
+	Logger       *slog.Logger
 }
 
 // Controller implements proxy.Tunnels.
@@ -254,6 +256,7 @@ func (c *Controller) step() bool {
 	reportsChanged := c.observe(unreachable)
 	wasReporting := c.reporting
 	c.trackStartup()
+	c.o.SetReachable(c.reachableTenants())
 	return statusChanged || reportsChanged || c.reporting != wasReporting
 }
 
@@ -336,6 +339,19 @@ func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 		c.o.Recheck(func(a netip.Addr) bool { return connected[tunneladdr.BlockOf(a)] })
 	}
 	return changed
+}
+
+// reachableTenants omits the tenants whose connectors may be about to answer a starting proxy.
+func (c *Controller) reachableTenants() map[lb.TenantID]bool {
+	reachable := map[lb.TenantID]bool{}
+	for _, t := range c.plan.tenants {
+		isConnected := c.states[t.Namespace].isConnected()
+		hasKeys := len(slices.Concat(t.Keys[:]...)) > 0
+		if isConnected || hasKeys && c.settled && c.reporting {
+			reachable[lb.TenantID(t.Namespace)] = isConnected
+		}
+	}
+	return reachable
 }
 
 // trackStartup ends the waits of a starting proxy. They are bounded, because a tenant may never connect.

@@ -106,6 +106,7 @@ func (f *fixture) start() {
 			}
 		},
 		SetConnecting: func(tenants []lb.TenantID) { f.host.do(func() { f.host.connecting = tenants }) },
+		SetReachable:  func(map[lb.TenantID]bool) {},
 		Logger:        slog.New(slog.DiscardHandler),
 	})
 	f.stop = f.Start(func() {})

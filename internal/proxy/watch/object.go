@@ -81,7 +81,8 @@ func usedAnnotations(r Resource, all map[string]string) (used map[string]string)
 		used = map[string]string{v1alpha1.AnnotationReadyTargets: list} // This list can be long, so it is not cut.
 	}
 	for _, key := range []string{
-		clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin, translate.AnnotationUnknownField,
+		clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin, v1alpha1.AnnotationProbes,
+		translate.AnnotationUnknownField,
 	} {
 		if value, ok := all[key]; ok {
 			if used == nil {

@@ -257,7 +257,9 @@ func (s *Server) newest() *session {
 func unavailable(c *layer7.Config, message string) []lb.Problem {
 	var problems []lb.Problem
 	for _, l := range c.Listeners {
-		problems = append(problems, l.Problem("DataplaneUnavailable", message))
+		problem := l.Problem("DataplaneUnavailable", message)
+		problem.OfHost = true
+		problems = append(problems, problem)
 	}
 	return problems
 }

@@ -159,7 +159,9 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 
 	s.options.Logger.Error("failed to start nginx", "error", err)
 	for _, l := range usable.Listeners {
-		problems = append(problems, l.Problem("DataplaneUnavailable", "nginx did not load its configuration; check the proxy's logs"))
+		problem := l.Problem("DataplaneUnavailable", "nginx did not load its configuration; check the proxy's logs")
+		problem.OfHost = true
+		problems = append(problems, problem)
 	}
 	return problems, nil
 }

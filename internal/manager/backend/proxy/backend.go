@@ -11,6 +11,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,6 +69,7 @@ type Backend struct {
 	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
 	// until its proxy serves them.
 	pending, joining *pending
+	skipped          proxytracker.Skipped
 	// deferrer postpones status writes during a burst of allocations.
 	deferrer *throttle.Deferrer[ipam.Ref]
 }
@@ -104,6 +106,9 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 				b.enqueue(ref)
 			}
 		}
+	}
+	for _, key := range b.skipped.Changed(b.Tracker, c) {
+		b.refreshStatus(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
 	}
 	for key := range c.LoadBalancers {
 		b.refreshStatus(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
@@ -155,6 +160,9 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	}
 	s := f.status()
 	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
+	if s.Programmed.OK {
+		s.Ignored = slices.Concat(b.skippedProxies(&f), s.Ignored)
+	}
 	if translate.RequestsDirect(req.LoadBalancer) && s.Programmed.OK {
 		f.setDirect(&s, b.Tracker.Pool(f.pool))
 	}
@@ -191,6 +199,24 @@ func (b *Backend) evaluate(f *evaluation) {
 	f.hosts, _ = f.publicHosts(q.need, proxies)
 	b.pending.setResult(ref, f.programmed)
 	f.splitUnpublishedProblems(q.need, proxies)
+}
+
+// skippedProxies warns of unreachable proxies that may serve an earlier version of a programmed LoadBalancer.
+func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
+	version := proxytracker.Version{
+		Pool:     f.pool,
+		Need:     proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer)},
+		Announce: translate.AnnounceMode(f.Class),
+	}
+	for _, e := range f.allocation.Entries {
+		if e.IsHostPort() {
+			return nil // The status omits the host of an unreachable proxy.
+		}
+		if e.External != nil {
+			version.Announce = ""
+		}
+	}
+	return b.skipped.Warnings(b.Tracker, client.ObjectKeyFromObject(f.LoadBalancer), version)
 }
 
 // requiredVersions returns the resource versions that a proxy must have applied before the

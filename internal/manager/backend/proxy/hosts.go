@@ -12,6 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // hosts caches, by proxy name, the state that determines which host addresses are published in
@@ -232,6 +233,7 @@ func (f *evaluation) splitUnpublishedProblems(need proxystate.Vector, proxies []
 func (b *Backend) stopWaiting(ref ipam.Ref) {
 	b.pending.forget(ref)
 	b.joining.forget(ref)
+	b.skipped.Forget(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
 }
 
 // missingRequiredFamily returns the IP family that no proxy host serves, if the LoadBalancer

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -90,7 +93,7 @@ func endpointsIndexKeys(o client.Object) []string {
 func summarizeProxies(proxies []*proxystate.Proxy) map[string]string {
 	summary := map[string]string{}
 	for _, p := range proxies {
-		summary[p.Name] = fmt.Sprint(p.Pool, p.Addresses, healthOf(p), p.OutOfService, p.Draining,
+		summary[p.Name] = fmt.Sprint(p.Pool, p.Addresses, p.Verdict(), p.Reported, p.Draining,
 			p.OnHubNode, p.NodeExcluded, p.ExternalTraffic)
 	}
 	return summary
@@ -98,8 +101,14 @@ func summarizeProxies(proxies []*proxystate.Proxy) map[string]string {
 
 // servedPool holds the Services in front of one proxy pool, and their longest deregistration time.
 type servedPool struct {
-	services []*corev1.Service
+	services []servedService
 	delay    time.Duration
+}
+
+// servedService is a Service and its internal address.
+type servedService struct {
+	*corev1.Service
+	address netip.Addr
 }
 
 // Reconcile updates all EndpointSlices and Proxies.
@@ -111,11 +120,15 @@ func (r *endpointsReconciler) Reconcile(ctx context.Context, _ reconcile.Request
 	members := r.refreshMembers()
 
 	var errs []error
+	var result reconcile.Result
 	for name, pool := range pools {
-		errs = append(errs, r.syncPool(ctx, pool, members[name]))
+		isWaiting, err := r.syncPool(ctx, pool, members[name])
+		errs = append(errs, err)
+		if isWaiting {
+			result.RequeueAfter = transitionPollInterval
+		}
 	}
 
-	var result reconcile.Result
 	for _, m := range r.members {
 		if _, served := pools[m.Pool]; !served {
 			m.enter(v1alpha1.ExternalNone)
@@ -156,7 +169,8 @@ func (r *endpointsReconciler) readPools(ctx context.Context) (map[string]servedP
 			return nil, err
 		}
 		pool := pools[address.ProxyPool]
-		pool.services = append(pool.services, service)
+		internal, _ := netip.ParseAddr(address.Address) // No proxy reports an invalid address as impaired.
+		pool.services = append(pool.services, servedService{Service: service, address: internal})
 		pool.delay = max(pool.delay, delay)
 		pools[address.ProxyPool] = pool
 	}
@@ -191,7 +205,8 @@ func (r *endpointsReconciler) refreshMembers() map[string][]*member {
 	return byPool
 }
 
-func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, members []*member) error {
+// syncPool reports whether a proxy is about to leave a load balancer.
+func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, members []*member) (isWaiting bool, _ error) {
 	families := sets.New[corev1.IPFamily]()
 	for _, service := range pool.services {
 		families.Insert(service.Spec.IPFamilies...)
@@ -206,17 +221,20 @@ func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, mem
 	for _, m := range members {
 		m.follow(demands[m])
 	}
+	for _, m := range members {
+		isWaiting = m.trackOutdone(readyMembers(members), r.now()) || isWaiting
+	}
 
 	var errs []error
 	for _, service := range pool.services {
 		for _, family := range service.Spec.IPFamilies {
-			if err := r.writeSlice(ctx, newEndpointSlice(service, family, members)); err != nil {
+			if err := r.writeSlice(ctx, service, family, members); err != nil {
 				errs = append(errs, fmt.Errorf("writing the %s EndpointSlice of Service %s: %w", family, service.Name, err))
 			}
 		}
 	}
 	if len(errs) > 0 {
-		return errors.Join(errs...)
+		return isWaiting, errors.Join(errs...)
 	}
 
 	for _, m := range members {
@@ -224,7 +242,7 @@ func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, mem
 			m.published = r.now()
 		}
 	}
-	return nil
+	return isWaiting, nil
 }
 
 func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members []*member) *discoveryv1.EndpointSlice {
@@ -265,14 +283,32 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 	return slice
 }
 
-func (r *endpointsReconciler) writeSlice(ctx context.Context, want *discoveryv1.EndpointSlice) error {
+// removeOutdone marks the endpoints of the proxies that serve the Service's address worse than their peers as
+// not ready. current is the EndpointSlice in the hub.
+func (r *endpointsReconciler) removeOutdone(want, current *discoveryv1.EndpointSlice, address netip.Addr, members []*member) {
+	ready := readyMembers(members)
+	for i, endpoint := range want.Endpoints {
+		m := r.members[*endpoint.NodeName]
+		wasOut := slices.ContainsFunc(current.Endpoints, func(e discoveryv1.Endpoint) bool {
+			return ptr.Deref(e.NodeName, "") == m.Name && !ptr.Deref(e.Conditions.Ready, true)
+		})
+		if m.state.IsReady() && m.leaves(address, wasOut, ready, r.now()) {
+			want.Endpoints[i].Conditions.Ready = new(false)
+			want.Endpoints[i].Conditions.Serving = new(false)
+		}
+	}
+}
+
+func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedService, family corev1.IPFamily, members []*member) error {
+	want := newEndpointSlice(service.Service, family, members)
 	current := &discoveryv1.EndpointSlice{}
 	err := r.client.Get(ctx, client.ObjectKeyFromObject(want), current)
+	if client.IgnoreNotFound(err) != nil {
+		return err
+	}
+	r.removeOutdone(want, current, service.address, members)
 	if apierrors.IsNotFound(err) {
 		return r.client.Create(ctx, want, client.FieldOwner(kube.FieldManager))
-	}
-	if err != nil {
-		return err
 	}
 
 	next := current.DeepCopy()

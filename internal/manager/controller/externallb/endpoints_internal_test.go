@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -36,7 +36,7 @@ func newEndpointsFixture(t *testing.T) *endpointsFixture {
 	service.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol}
 	service.Spec.Ports = []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80, NodePort: 30080}}
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "198.19.0.1"}}
-	address.Spec = v1alpha1.AddressSpec{Pool: "shared", ProxyPool: "edge", External: &v1alpha1.AddressExternal{ServiceName: "shared"}}
+	address.Spec = v1alpha1.AddressSpec{Address: address.Name, Pool: "shared", ProxyPool: "edge", External: &v1alpha1.AddressExternal{ServiceName: "shared"}}
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(service, address).
 		WithIndex(&v1alpha1.Address{}, endpointsIndex, endpointsIndexKeys).Build()
 
@@ -104,13 +104,14 @@ func TestEndpointsFollowProxies(t *testing.T) {
 		state  v1alpha1.ExternalTraffic
 	}{
 		"restart":            {func(a, _ *proxystate.Proxy) { a.Reported = false }, "ab", stays},
-		"full disk":          {func(a, _ *proxystate.Proxy) { a.NotReady = "CheckpointWriteFailed" }, "ab", stays},
+		"full disk":          {func(a, _ *proxystate.Proxy) { a.NotReady, a.Fitness = "CheckpointWriteFailed", v1alpha1.ProxyFit }, "ab", stays},
 		"all Leases expired": {func(a, b *proxystate.Proxy) { a.Live, b.Live = false, false }, "ab", stays},
 		"dead":               {func(a, _ *proxystate.Proxy) { a.Live = false }, "b", leaves},
-		"failing":            {func(a, _ *proxystate.Proxy) { a.NotReady = "ApplyFailed" }, "b", leaves},
+		"slow Envoy":         {func(a, _ *proxystate.Proxy) { a.NotReady, a.Fitness = "ApplyFailed", v1alpha1.ProxyFit }, "ab", stays},
+		"failing":            {func(a, _ *proxystate.Proxy) { a.Fitness = v1alpha1.ProxyFailing }, "b", leaves},
 		"fenced":             {func(a, _ *proxystate.Proxy) { a.OutOfService = true }, "b", leaves},
 		"outside the hub":    {func(a, _ *proxystate.Proxy) { a.OnHubNode = false }, "b", leaves},
-		"last one fails":     {func(a, b *proxystate.Proxy) { a.NotReady, b.Live = "ApplyFailed", false }, "a", stays},
+		"last one fails":     {func(a, b *proxystate.Proxy) { a.Fitness, b.Live = v1alpha1.ProxyFailing, false }, "a", stays},
 		"last one drains":    {func(a, b *proxystate.Proxy) { a.Draining, b.Live = true, false }, "a", required},
 		"peer is excluded":   {func(a, b *proxystate.Proxy) { a.Draining, b.NodeExcluded = true, true }, "ab", required},
 	} {
@@ -148,24 +149,41 @@ func TestEndpointsSurviveManagerRestart(t *testing.T) {
 	f.expectAfter(0, "a", v1alpha1.ExternalReceiving)
 }
 
-func TestEndpointsDropProxyOnlyForFaultsOfItsHost(t *testing.T) {
-	for reason, leaves := range map[string]bool{
-		clusterv1.ReasonForwardingBlocked:  true,
-		clusterv1.ReasonForwardingDisabled: true,
-		clusterv1.ReasonConnectionsBlocked: false,
-		clusterv1.ReasonNoHealthyTargets:   false,
-	} {
-		t.Run(reason, func(t *testing.T) {
-			f := newEndpointsFixture(t)
-			failure := v1alpha1.FrontendProblem{}
-			failure.Problem.Reason = reason
-			f.a.Reports = map[string]*v1alpha1.ProxyReport{"shop": {Degraded: []v1alpha1.FrontendProblem{failure}}}
+func impaired(faults int, margin uint8, ofHost bool) map[netip.Addr]verdict.Finding {
+	finding := verdict.Finding{Impairment: verdict.Impairment{Faults: faults, Margin: margin}, OfHost: ofHost}
+	return map[netip.Addr]verdict.Finding{netip.MustParseAddr("198.19.0.1"): finding}
+}
 
-			if leaves {
-				f.expectAfter(0, "b", v1alpha1.ExternalLeaving)
-			} else {
-				f.expectAfter(0, "ab", v1alpha1.ExternalReceiving)
-			}
+func TestEndpointsFollowVerdictsOnTheirAddress(t *testing.T) {
+	for name, c := range map[string]struct {
+		a, b          map[netip.Addr]verdict.Finding
+		atOnce, later string
+	}{
+		"stopped Envoy":             {a: impaired(2, 2, true), atOnce: "b", later: "b"},
+		"all Envoys stopped":        {a: impaired(2, 2, true), b: impaired(2, 2, true), atOnce: "ab", later: "ab"},
+		"unreachable targets":       {a: impaired(1, 1, false), atOnce: "ab", later: "b"},
+		"targets fail for all":      {a: impaired(1, 1, false), b: impaired(1, 1, false), atOnce: "ab", later: "ab"},
+		"one of the tenants' fails": {a: impaired(1, 2, false), atOnce: "ab", later: "ab"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newEndpointsFixture(t)
+			f.a.Impaired, f.b.Impaired = c.a, c.b
+			f.expectAfter(0, c.atOnce, v1alpha1.ExternalReceiving)
+			f.expectAfter(targetFaultDelay, c.later, v1alpha1.ExternalReceiving)
+
+			f.reconciler.members = nil // The manager restarts, and then the proxy.
+			f.expectAfter(0, c.later, v1alpha1.ExternalReceiving)
+			f.a.Reported, f.a.Impaired = false, nil
+			f.expectAfter(0, c.later, v1alpha1.ExternalReceiving)
+
+			f.a.Reported, f.b.Impaired = true, nil
+			f.expectAfter(0, "ab", v1alpha1.ExternalReceiving)
 		})
 	}
+}
+
+func TestDrainWaitsForReplacementWithRunningEnvoy(t *testing.T) {
+	f := newEndpointsFixture(t)
+	f.a.Draining, f.b.Impaired = true, impaired(2, 2, true)
+	f.expectAfter(defaultDeregistration, "a", v1alpha1.ExternalReceiving)
 }

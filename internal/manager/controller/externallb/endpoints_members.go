@@ -1,38 +1,15 @@
 package externallb
 
 import (
+	"cmp"
+	"net/netip"
 	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
-
-// proxyHealth is the part of a proxy's reports that affects the endpoints.
-type proxyHealth int
-
-const (
-	proxyDown        proxyHealth = iota
-	proxyUnconfirmed             // the proxy or the manager has just started
-	proxyFailing
-	proxyHealthy
-)
-
-// healthOf ignores failing targets, with which one tenant could remove a proxy for all others.
-func healthOf(p *proxystate.Proxy) proxyHealth {
-	switch {
-	case !p.Live || p.OutOfService || p.NotReady == "Decommissioning":
-		return proxyDown
-	case p.NotReady == "ApplyFailed" || p.NotReady == "RepairFailed":
-		return proxyFailing
-	case !p.Renewed || !p.Reported:
-		return proxyUnconfirmed
-	case slices.ContainsFunc(p.OwnFailures(nil), proxystate.Failure.StopsForwarding):
-		return proxyFailing
-	default:
-		return proxyHealthy
-	}
-}
 
 // member is a proxy and its place in the external load balancers of its pool.
 type member struct {
@@ -43,6 +20,8 @@ type member struct {
 	// terminating is true in the first half of a planned departure. Health checks fail already, but MetalLB,
 	// which moves open connections too, keeps the Node while the proxy closes its HTTP connections.
 	terminating bool
+	// outdoneSince holds the addresses that another member serves better, and when that began.
+	outdoneSince map[netip.Addr]time.Time
 }
 
 // memberRank orders proxies from worst to best. Those with the best rank get the traffic, so some always do.
@@ -58,21 +37,33 @@ const (
 )
 
 func (m *member) rank() memberRank {
-	health := healthOf(m.Proxy)
+	v := m.Verdict()
+	isFailing := v.Fitness == v1alpha1.ProxyFailing
 	switch {
-	case health == proxyDown, health == proxyUnconfirmed && !m.state.IsReady():
+	case v.Fitness == v1alpha1.ProxyStopping, v.Contact == verdict.Expired, v.Contact == verdict.Unconfirmed && !m.state.IsReady():
 		return rankDown
 	case m.Draining && !m.state.IsReady():
 		return rankDrained
-	case m.Draining && health == proxyFailing:
+	case m.Draining && isFailing:
 		return rankFailingAndDraining
-	case health == proxyFailing:
+	case isFailing:
 		return rankFailing
 	case m.Draining:
 		return rankDraining
 	default:
 		return rankServing
 	}
+}
+
+// canReplaceOthers reports whether a draining proxy may leave because this one receives traffic.
+func (m *member) canReplaceOthers() bool {
+	v := m.Verdict()
+	for _, finding := range v.Addresses {
+		if finding.OfHost {
+			return false
+		}
+	}
+	return v.Contact != verdict.Unconfirmed
 }
 
 func (m *member) enter(state v1alpha1.ExternalTraffic) {
@@ -135,7 +126,7 @@ func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) 
 		best = max(best, m.rank())
 	}
 	replacementReceives := slices.ContainsFunc(usable, func(m *member) bool {
-		return m.rank() == best && m.state == v1alpha1.ExternalReceiving && healthOf(m.Proxy) != proxyUnconfirmed
+		return m.rank() == best && m.state == v1alpha1.ExternalReceiving && m.canReplaceOthers()
 	})
 
 	for _, m := range candidates {
@@ -159,4 +150,39 @@ func (m *member) follow(demand memberDemand) {
 	case m.state != v1alpha1.ExternalReceiving:
 		m.enter(v1alpha1.ExternalJoining)
 	}
+}
+
+// targetFaultDelay is how long a peer must serve an address better before a proxy leaves that load balancer. The
+// targets may have failed for all proxies, which takes each of them a different time to notice.
+const targetFaultDelay = 15 * time.Second
+
+// readyMembers returns the proxies that get the traffic of the pool, unless they are outdone for an address.
+func readyMembers(members []*member) (ready []*proxystate.Proxy) {
+	for _, m := range members {
+		if m.state.IsReady() && !m.NodeExcluded {
+			ready = append(ready, m.Proxy)
+		}
+	}
+	return ready
+}
+
+// trackOutdone updates outdoneSince, and reports whether one of its delays is still running.
+func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiting bool) {
+	previous := m.outdoneSince
+	m.outdoneSince = map[netip.Addr]time.Time{}
+	for _, a := range m.OutdoneAddresses(ready) {
+		m.outdoneSince[a] = cmp.Or(previous[a], now)
+		isWaiting = isWaiting || now.Sub(m.outdoneSince[a]) < targetFaultDelay
+	}
+	return isWaiting
+}
+
+// leaves reports whether a ready member must not get the traffic of one load balancer. wasOut is true if the
+// EndpointSlice says so already.
+func (m *member) leaves(a netip.Addr, wasOut bool, ready []*proxystate.Proxy, now time.Time) bool {
+	if !m.Reported { // A restarting proxy has no verdict yet.
+		return wasOut && slices.ContainsFunc(ready, (*proxystate.Proxy).Serving)
+	}
+	since, isOutdone := m.outdoneSince[a]
+	return isOutdone && (wasOut || m.Verdict().Addresses[a].OfHost || now.Sub(since) >= targetFaultDelay)
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -244,9 +245,11 @@ func (r *Reconciler) applyRecord(ctx context.Context, d *demand, record serviceR
 	return nil
 }
 
-// isRejection includes internal errors, with which the API server reports that it has no free node port.
+// isRejection reports whether repeating a write will not help. The API server reports a lack of node ports as an
+// internal error. Only its message tells that from a temporary one, such as the timeout of a webhook.
 func isRejection(err error) bool {
-	return apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err) || apierrors.IsInternalError(err)
+	lacksNodePorts := apierrors.IsInternalError(err) && strings.Contains(err.Error(), "range is full")
+	return apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err) || lacksNodePorts
 }
 
 func rejectedByAPI(err error) diagnostic.Problem {

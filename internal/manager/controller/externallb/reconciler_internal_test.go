@@ -122,3 +122,14 @@ func TestProxyProtocolIsChosenAtCreation(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyLackOfNodePortsIsRejectingInternalError(t *testing.T) {
+	for cause, want := range map[string]bool{
+		"failed to allocate a nodePort: range is full":                    true,
+		`failed calling webhook "example.com": context deadline exceeded`: false,
+	} {
+		if got := isRejection(apierrors.NewInternalError(errors.New(cause))); got != want {
+			t.Errorf("%s: got %t, want %t", cause, got, want)
+		}
+	}
+}

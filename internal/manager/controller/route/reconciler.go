@@ -42,6 +42,7 @@ type Reconciler struct {
 	backends backend.Registry
 	queue    kube.Queue
 	budgets  *budgets
+	skipped  proxytracker.Skipped
 	// delegations saves reading all Tenants for each Route.
 	delegations kube.Memo[tenancy.Delegations]
 
@@ -69,6 +70,9 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 	tracker.Subscribe(func(c proxytracker.Change) {
 		for _, key := range r.waitingFor(c.Pools) {
 			r.queue.Add(key.Namespace, key.Name)
+		}
+		for _, key := range r.skipped.Changed(tracker, c) {
+			r.queue.AddLowPriority(key.Namespace, key.Name)
 		}
 		for key := range c.Routes {
 			r.queue.AddLowPriority(key.Namespace, key.Name)
@@ -98,6 +102,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.client.Get(ctx, req.NamespacedName, route); err != nil {
 		r.wait(req.NamespacedName, false)
 		r.budgets.forget(req.NamespacedName)
+		r.skipped.Forget(req.NamespacedName)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	waited := r.wait(req.NamespacedName, true)
@@ -220,7 +225,34 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	proxies := r.awaitPool(client.ObjectKeyFromObject(route), in.class.Spec.Proxy.Pool)
 	in.proxies = proxystate.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, proxies)
 	in.parent, err = get[clusterv1.LoadBalancer](ctx, r.client, translate.ParentOf(route, in.class))
+	if err != nil || in.parent == nil {
+		return in, err
+	}
+	skipped, err := r.skippedProxies(ctx, &in)
+	in.proxies.Degraded = slices.Concat(skipped, in.proxies.Degraded)
 	return in, err
+}
+
+// skippedProxies warns of unreachable proxies that may serve an earlier version of a Route.
+func (r *Reconciler) skippedProxies(ctx context.Context, in *inputs) ([]proxystate.Problem, error) {
+	version := proxytracker.Version{
+		Pool:     in.class.Spec.Proxy.Pool,
+		Need:     proxystate.Vector{proxystate.Routes: r.versions.Of(in.route)},
+		Announce: translate.AnnounceMode(in.class),
+	}
+	for _, a := range in.parent.Status.Addresses {
+		pool, err := get[v1alpha1.AddressPool](ctx, r.client, types.NamespacedName{Name: a.Pool})
+		if err != nil {
+			return nil, err
+		}
+		if pool != nil && pool.Spec.ProxyHosts != nil {
+			return nil, nil // The status omits the host of an unreachable proxy.
+		}
+		if pool != nil && pool.Spec.ExternalLoadBalancer != nil {
+			version.Announce = ""
+		}
+	}
+	return r.skipped.Warnings(r.tracker, client.ObjectKeyFromObject(in.route), version), nil
 }
 
 func isProgrammed(r *v1alpha1.Route) bool {
@@ -355,6 +387,8 @@ func (in *inputs) withAdvice(p proxystate.Problem) diagnostic.Problem {
 func severity(p diagnostic.Problem) int {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):
+		return 3
+	case p.Reason == v1alpha1.ReasonLeaseExpired: // An access rule may not be in force.
 		return 2
 	case p.Reason == clusterv1.ReasonConnectionsFailing, p.Reason == clusterv1.ReasonBackendFailing:
 		return 1

@@ -82,9 +82,13 @@ func (v poolView) evaluate(t *v1alpha1.Tenant, version proxystate.Version, p *pr
 		return waiting
 	case peers[at].Endpoint == "":
 		return down(unavailable, "%s", v.whyNoEndpoint(p))
+	case len(reachable) == 0 && v.connectedProxy(t, version) != "":
+		return down(clusterv1.ReasonTunnelDown, "no connector answers proxy %s, although one answers proxy %s. "+
+			"Ask the hub administrator to check that proxy's routes and firewall, and allow outbound UDP from the cluster to %s.",
+			p.Name, v.connectedProxy(t, version), endpointsOf(peers[at]))
 	case len(reachable) == 0:
 		return down(clusterv1.ReasonTunnelDown, "no connector answers proxy %s. "+
-			"Check the fairlead-connector Pods, and allow outbound UDP from the cluster to %s.", p.Name, peers[at].Endpoint)
+			"Check the fairlead-connector Pods, and allow outbound UDP from the cluster to %s.", p.Name, endpointsOf(peers[at]))
 	case !complete:
 		return waiting
 	case len(reachable) < tunneladdr.Lanes:
@@ -96,6 +100,24 @@ func (v poolView) evaluate(t *v1alpha1.Tenant, version proxystate.Version, p *pr
 		Reason:  v1alpha1.ReasonTunnelConnected,
 		Message: "The proxies reach both connectors.",
 	}
+}
+
+// connectedProxy returns the name of a proxy that is known to reach a connector, or "".
+func (v poolView) connectedProxy(t *v1alpha1.Tenant, version proxystate.Version) string {
+	for _, p := range v.proxies {
+		unreachable, complete := p.UnreachableConnectors(t.NamespaceName(), proxystate.Vector{proxystate.Tenants: version})
+		if isActive(p) && complete && p.Tunnel != nil && len(unreachable) < len(connectorsOf(t)) {
+			return p.Name
+		}
+	}
+	return ""
+}
+
+func endpointsOf(peer v1alpha1.TunnelPeer) string {
+	if peer.HostEndpoint == "" {
+		return peer.Endpoint
+	}
+	return peer.HostEndpoint + " or " + peer.Endpoint
 }
 
 func (v poolView) whyNoEndpoint(p *proxystate.Proxy) string {

@@ -36,6 +36,8 @@ type host struct {
 	inService    bool
 	bindsSockets bool
 	addresses    []netip.Addr
+	// links holds the host's address in each of its subnets.
+	links []netip.Prefix
 	// status is nil until the proxy has seen a class with a tunnel.
 	status *v1alpha1.ProxyTunnel
 }
@@ -48,12 +50,34 @@ func hostOf(p *v1alpha1.Proxy) host {
 		inService:    !view.OutOfService,
 		bindsSockets: p.Status.Dataplane == "builtin",
 		addresses:    view.Addresses,
+		links:        view.Links,
 		status:       p.Status.Tunnel,
 	}
 	for _, link := range view.Links {
 		h.addresses = append(h.addresses, link.Addr())
 	}
 	return h
+}
+
+// endpointBeside returns the endpoint on the host that connectors most likely reach if they reach an entry, or "".
+// It prefers the entry's subnet, and then its IP family. Connectors fall back to the entry if this one is silent.
+func (h host) endpointBeside(entry string) string {
+	if entry == "" || len(h.addresses) == 0 {
+		return ""
+	}
+
+	endpoint, err := netip.ParseAddrPort(entry)
+	address := h.addresses[0]
+	if err == nil { // Otherwise, the entry has a DNS name.
+		inSubnet := slices.IndexFunc(h.links, func(link netip.Prefix) bool { return link.Contains(endpoint.Addr()) })
+		inFamily := slices.IndexFunc(h.addresses, func(a netip.Addr) bool { return a.Is4() == endpoint.Addr().Is4() })
+		if inSubnet >= 0 {
+			address = h.links[inSubnet].Addr()
+		} else if inFamily >= 0 {
+			address = h.addresses[inFamily]
+		}
+	}
+	return netip.AddrPortFrom(address, tunneladdr.Port).String()
 }
 
 // inputs holds the hub's objects, which must not be modified.
@@ -101,6 +125,10 @@ func newPlan(in *inputs) plan {
 			if h.status != nil {
 				peer.Keys = cmp.Or(h.status.Keys, peer.Keys)
 				peer.Endpoint = cmp.Or(h.status.Endpoint, endpoints[h.name])
+				peer.HostEndpoint = ""
+				if h.status.Endpoint == "" && p.entries[entryName(pool)] != nil {
+					peer.HostEndpoint = h.endpointBeside(peer.Endpoint)
+				}
 			}
 			status.Proxies = append(status.Proxies, peer)
 		}

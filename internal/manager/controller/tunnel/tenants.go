@@ -357,6 +357,10 @@ func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version proxystate.Ve
 			unknownSince[name] = cmp.Or(s.classUnknownSince[name], now)
 			connected = slices.Contains(t.Status.TunnelConnectedClasses, name) && now.Sub(unknownSince[name]) < reportGrace
 		}
+		// If only some proxies lose the tunnel, they leave its addresses to the others, or report the failure themselves.
+		if slices.Contains(t.Status.TunnelConnectedClasses, name) && !t.Spec.Suspend && pool.connectedProxy(t, version) != "" {
+			connected = true
+		}
 		if connected && len(names) < maxClasses {
 			names = append(names, name)
 		}

@@ -149,7 +149,7 @@ func TestProxyKeepsAddressAndPortWhenAnotherLeaves(t *testing.T) {
 	in.hosts = in.hosts[1:]
 
 	want := first.classes["edge"].Proxies[1]
-	want.Endpoint = "lb.example.com:7982"
+	want.Endpoint, want.HostEndpoint = "lb.example.com:7982", "10.0.0.2:7981"
 	if got := newPlan(in).classes["edge"].Proxies; len(got) != 1 || got[0] != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -260,6 +260,32 @@ func TestNewTunnelWarnsOnlyOfLastingFailure(t *testing.T) {
 		}
 		if !slices.Equal(got, tc.want) {
 			t.Errorf("%s: got the events %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestClassStaysConnectedWhileOneProxyReachesConnectors(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge", ResourceVersion: "5"}}
+	class.Status.Tunnel = &v1alpha1.ClassTunnel{}
+	pool := poolView{class: class}
+	for name, unreachable := range map[string][]int32{"cut-off": {0, 1}, "healthy": nil} {
+		peer := v1alpha1.TunnelPeer{Name: name, Keys: &v1alpha1.TunnelKeys{}, Endpoint: "192.0.2.1:7981"}
+		class.Status.Tunnel.Proxies = append(class.Status.Tunnel.Proxies, peer)
+		pool.proxies = append(pool.proxies, &proxystate.Proxy{
+			Name: name, Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
+			Tunnel: &v1alpha1.ProxyTunnel{}, Applied: proxystate.Vector{proxystate.Tenants: 5, proxystate.Classes: 5},
+			Reports: map[string]*v1alpha1.ProxyReport{"a": {UnreachableConnectors: unreachable}},
+		})
+	}
+	tenant := testTenant("a", "", testConnectors(1)...)
+
+	if got := evaluate(tenant, 5, []poolView{pool}).Message; !strings.Contains(got, "proxy cut-off, although one answers proxy healthy") {
+		t.Errorf("got the message %q, want it to name the proxy that has the fault", got)
+	}
+	for _, before := range [][]string{nil, {"edge"}} {
+		tenant.Status.TunnelConnectedClasses = before
+		if got := newTenantState(tenant).connectedClasses(tenant, 5, []poolView{pool}, time.Now()); !slices.Equal(got, before) {
+			t.Errorf("got the connected classes %q, want %q", got, before)
 		}
 	}
 }

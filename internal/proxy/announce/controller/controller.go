@@ -549,11 +549,9 @@ func (c *Controller) Changed() <-chan struct{} { return c.changed }
 // Apply implements proxy.Announcer.
 func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
 	c.synced.Store(s.FromHub)
-	c.o.Monitor.Update(s.Config, s.Rejected)
 
 	d := announce.Dataplane{
 		Stopped:  s.Fence != nil,
-		Failing:  s.ApplyError != nil,
 		Rejected: s.Rejected,
 		Closing:  s.Observation.Closing,
 		Withheld: s.Withheld,

@@ -1,6 +1,22 @@
 package membership
 
-import "slices"
+import (
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/verdict"
+)
+
+const (
+	// hubLead is how long a peer must have had the hub while this proxy has lost it. Proxies renew their Leases
+	// at different times, so a peer notices an outage of the hub itself up to two seconds later.
+	hubLead = 5 * time.Second
+	// sharedOutageGrace is added after an outage that the peer has had too, because proxies reconnect at
+	// different times.
+	sharedOutageGrace = 10 * time.Second
+	// reconnectGrace is how long a proxy that has kept its addresses across a restart may take to reach the hub.
+	reconnectGrace = 10 * time.Second
+)
 
 // ClaimKind is what a peer says about this proxy.
 type ClaimKind int
@@ -12,14 +28,16 @@ const (
 	ClaimFenced
 	// ClaimOutdated means that the hub has a newer configuration with other addresses.
 	ClaimOutdated
+	// ClaimHasHub means that the peer follows the hub, which this proxy has lost.
+	ClaimHasHub
 )
 
-// Verdict is how this proxy treats a claim.
-type Verdict int
+// Reaction is how this proxy treats a claim.
+type Reaction int
 
 const (
 	// Pending means that the claim is too recent to follow or to report.
-	Pending Verdict = iota
+	Pending Reaction = iota
 	// Followed means that this proxy gives up its addresses, because it cannot ask the hub.
 	Followed
 	// Ignored means that the claim persists although the hub does not support it.
@@ -29,9 +47,9 @@ const (
 // Claim is a peer's statement that would make this proxy give up its addresses. Peers are not
 // trusted, so a claim only stands in for an unreachable hub. It ends with the peer that makes it.
 type Claim struct {
-	Kind    ClaimKind
-	Peer    string
-	Verdict Verdict
+	Kind     ClaimKind
+	Peer     string
+	Reaction Reaction
 }
 
 // lag tracks how long this proxy's configuration has been behind that of a peer.
@@ -80,15 +98,67 @@ func (g *Group) updateClaim(local Local) {
 	case local.Status == Stopped:
 		g.claim = Claim{}
 	case accuser != nil && !onlyLagIsDue:
-		g.claim = Claim{Kind: ClaimFenced, Peer: accuser.Name, Verdict: g.evaluateFence(local)}
+		g.claim = Claim{Kind: ClaimFenced, Peer: accuser.Name, Reaction: g.evaluateFence(local)}
 	case g.lag.ticks > 0:
-		g.claim = Claim{Kind: ClaimOutdated, Peer: g.lag.peer, Verdict: g.evaluateLag(local)}
+		g.claim = Claim{Kind: ClaimOutdated, Peer: g.lag.peer, Reaction: g.evaluateLag(local)}
 	default:
 		g.claim = Claim{}
 	}
+
+	successor := g.peerWithHub(local)
+	if successor != nil && g.claim.Reaction != Followed && local.Status != Stopped {
+		g.claim = Claim{Kind: ClaimHasHub, Peer: successor.Name, Reaction: Followed}
+	}
 }
 
-func (g *Group) evaluateFence(local Local) Verdict {
+// contact returns this proxy's contact with the hub, and replaces Unconfirmed by what it amounts to. A proxy
+// that starts from its checkpoint cannot know which changes count as applied without it, unless its peers
+// say that it was current a moment ago.
+func (g *Group) contact(local Local) verdict.Contact {
+	if g.self.Status == Starting {
+		g.wasCurrent = slices.ContainsFunc(g.peers, func(p *peer) bool {
+			return p.isHeard() && p.last.RecipientIsMember && !p.last.hasFlag(flagRecipientIsStale)
+		})
+	}
+
+	switch {
+	case local.Contact != verdict.Unconfirmed:
+		return local.Contact
+	case g.wasCurrent && g.age <= g.ticks(reconnectGrace):
+		return verdict.Late
+	default:
+		return verdict.Expired
+	}
+}
+
+// peerWithHub updates each peer's hubLead, and returns a peer that should have this proxy's addresses because
+// only the peer still follows the hub, or nil. That lasts until this proxy reaches the hub, or the peer is gone.
+func (g *Group) peerWithHub(local Local) (successor *peer) {
+	contact := g.contact(local)
+	needed := g.ticks(hubLead)
+	for _, p := range g.peers {
+		hasHub := p.isHeard() && p.last.hasFlag(flagHasHub)
+		switch {
+		case contact < verdict.Lost || p.Fenced || p.silentTicks > g.ticks(missingAfter):
+			p.hubLead = 0
+		case p.hubLead >= needed:
+		case hasHub && contact == verdict.Expired && !p.sharedOutage:
+			p.hubLead = needed
+		case hasHub:
+			p.hubLead++
+		case p.isHeard():
+			p.hubLead = max(p.hubLead-1, -g.ticks(sharedOutageGrace))
+		}
+		p.sharedOutage = contact >= verdict.Lost && (p.sharedOutage || p.hubLead < 0)
+
+		if p.hubLead >= needed {
+			successor = p
+		}
+	}
+	return successor
+}
+
+func (g *Group) evaluateFence(local Local) Reaction {
 	switch {
 	case g.fenceTicks <= g.ticks(staleAfter):
 		return Pending
@@ -99,7 +169,7 @@ func (g *Group) evaluateFence(local Local) Verdict {
 	}
 }
 
-func (g *Group) evaluateLag(local Local) Verdict {
+func (g *Group) evaluateLag(local Local) Reaction {
 	switch {
 	case !local.HubReachable && g.lag.ticks > g.ticks(staleAfter):
 		return Followed

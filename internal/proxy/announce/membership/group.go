@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 // Status is a proxy's fitness to announce. From Ready to Draining, a lower value is preferred, and
@@ -32,7 +33,7 @@ const (
 	Ready
 	// Degraded means that the proxy cannot apply its configuration, or lacks a default route that a peer has.
 	Degraded
-	// Stale means that a peer has a newer configuration with other addresses.
+	// Stale means that the proxy cannot reach the hub, and that a peer can or has other, newer addresses.
 	Stale
 	Draining
 	// Stopped means that the proxy accepts no connections.
@@ -93,6 +94,8 @@ type Local struct {
 	Version Version
 	// Assessment must not be nil. Replace it when it changes.
 	Assessment *Assessment
+	// Contact is that of the proxy's verdict.
+	Contact verdict.Contact
 	// HubReachable is true if the hub has recently confirmed that this proxy is in service.
 	HubReachable bool
 	// AwaitsFlows keeps a starting proxy from announcing while it fetches the displaced flows of its peers.
@@ -130,6 +133,10 @@ type peer struct {
 	relays bool
 	// fencedUsAt is the peer's version if it says that this proxy is fenced, and nil otherwise.
 	fencedUsAt *Version
+	// hubLead counts the ticks in which only the peer has had the hub, minus those in which neither has.
+	// sharedOutage is true if it has been negative since this proxy lost the hub.
+	hubLead      int
+	sharedOutage bool
 	// reports outlast a restart of the peer, like its status.
 	reports reportList
 	// cursor is the key after which the next page of this proxy's reports starts.
@@ -264,6 +271,11 @@ type Group struct {
 	// fenceTicks counts the ticks for which a peer has said that this proxy is fenced.
 	fenceTicks int
 	claim      Claim
+	// wasCurrent is true if the peers have kept this proxy's addresses for it while it restarted.
+	wasCurrent bool
+	// offersUntil is the age until which a draining proxy offers to keep addresses, because it has just been
+	// the only one left.
+	offersUntil int
 
 	// assessed is true once this proxy has compared itself with its peers, which it did at age assessedAt.
 	assessed   bool
@@ -428,6 +440,9 @@ func (g *Group) heartbeatFor(p *peer, ack header) heartbeat {
 	h.RecipientIsMember = p.isMember()
 	h.ReportsAck = p.reports.digest
 	h.extension = slices.Concat(h.extension, p.takeOutbox())
+	if p.status == Stale && len(g.self.extension) > 0 {
+		h.extension[0] |= flagRecipientIsStale
+	}
 	return h
 }
 
@@ -480,6 +495,9 @@ func (g *Group) Tick(local Local) Result {
 		result.OwnersChanged = g.updateMembers()
 		result.Repeat = g.mustRepeat
 		g.mustRepeat = false
+	}
+	if g.self.Status == Draining && slices.Contains(g.announcers, g.options.Name) {
+		g.offersUntil = g.age + g.ticks(offerDelay)
 	}
 	result.Send, result.Probe = g.contactPeers()
 	return result
@@ -583,7 +601,7 @@ func (g *Group) updateSelf(local Local) {
 
 // fitness combines the local status with what the peers know.
 func (g *Group) fitness(local Local) Status {
-	followed := g.claim.Verdict == Followed
+	followed := g.claim.Reaction == Followed
 	switch {
 	case followed && g.claim.Kind == ClaimFenced:
 		return Stopped

@@ -9,6 +9,8 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+
+	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 // Reasons for which Group.Receive drops a packet.
@@ -48,6 +50,10 @@ const (
 	flagBGPSession = 1 << 0
 	// flagPathTests means that the sender answers PathMessages.
 	flagPathTests = 1 << 1
+	// flagHasHub means that the sender's contact with the hub is verdict.Current.
+	flagHasHub = 1 << 2
+	// flagRecipientIsStale reminds a restarted proxy that it had lost the hub.
+	flagRecipientIsStale = 1 << 3
 )
 
 func extensionFor(local Local) []byte {
@@ -55,12 +61,15 @@ func extensionFor(local Local) []byte {
 	if local.HasBGPSession {
 		flags |= flagBGPSession
 	}
+	if local.Contact == verdict.Current {
+		flags |= flagHasHub
+	}
 	return []byte{flags}
 }
 
-func (h heartbeat) hasBGPSession() bool {
-	return len(h.extension) > 0 && h.extension[0]&flagBGPSession != 0
-}
+func (h heartbeat) hasFlag(flag byte) bool { return len(h.extension) > 0 && h.extension[0]&flag != 0 }
+
+func (h heartbeat) hasBGPSession() bool { return h.hasFlag(flagBGPSession) }
 
 type header struct {
 	Format uint8

@@ -31,9 +31,7 @@ func enqueue(queue []PathMessage, messages ...PathMessage) []PathMessage {
 	return queue[:min(len(queue), maxQueuedMessages)]
 }
 
-func (h heartbeat) supportsPathTests() bool {
-	return len(h.extension) > 0 && h.extension[0]&flagPathTests != 0
-}
+func (h heartbeat) supportsPathTests() bool { return h.hasFlag(flagPathTests) }
 
 func (h heartbeat) pathMessages() []PathMessage {
 	if !h.supportsPathTests() || len(h.extension) < 2 {

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
@@ -39,19 +40,9 @@ const (
 	reviewTicks = 10
 )
 
-// Impairment says how far a proxy falls short of serving an address. The zero value means not at all.
-type Impairment struct {
-	// Faults counts the parts of the address that do not work on this proxy. Unchecked counts the other
-	// parts whose first health checks or test connections have not finished.
-	Faults, Unchecked int
-	// Margin is how many fewer faults a peer must have for the address to move. It is at least 1 if there
-	// are faults.
-	Margin uint8
-}
-
 // Assessment is an immutable description of the addresses that a proxy does not fully serve.
 type Assessment struct {
-	Impaired map[netip.Addr]Impairment
+	Impaired map[netip.Addr]verdict.Impairment
 	// Unusable holds the impaired addresses that have no working backend on this proxy.
 	Unusable map[netip.Addr]bool
 	// Rejected lists the addresses of which the data plane serves no port.
@@ -101,7 +92,7 @@ type rivals struct {
 
 const noRival = math.MaxInt32
 
-func (g *Group) rivalsFor(a netip.Addr, own Impairment) rivals {
+func (g *Group) rivalsFor(a netip.Addr, own verdict.Impairment) rivals {
 	out := rivals{fewestFaults: noRival, bestOffer: noRival, margin: max(int(own.Margin), 1)}
 	for _, p := range g.peers {
 		r := p.reports.of(a)
@@ -237,6 +228,8 @@ func (g *Group) review(a netip.Addr, h *history) report {
 	switch {
 	case awaitsPeer:
 		h.returnAt = 0
+	case h.yields && own.NeedsTraffic && rivals.anyReady && rivals.fewestFaults == 0:
+		h.returnAt = 0
 	case h.yields:
 		g.considerReturn(h, unproven, rivals)
 	case !g.assessed && rivals.fewestFaults <= unproven-startMargin:
@@ -264,7 +257,7 @@ func (g *Group) review(a netip.Addr, h *history) report {
 }
 
 // fitterPeerRestartsSlowly reports whether the kernel of a former member serves an address better than this proxy.
-func (g *Group) fitterPeerRestartsSlowly(a netip.Addr, own Impairment) bool {
+func (g *Group) fitterPeerRestartsSlowly(a netip.Addr, own verdict.Impairment) bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool {
 		r := p.reports.of(a)
 		return p.restartsSlowly() && r.isCandidate() && int(r.Faults) < own.Faults
@@ -304,8 +297,11 @@ func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 }
 
 func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
+	// A draining proxy takes no further addresses. But if it has stood in for a failed peer, it must not
+	// hand them back before that peer serves them.
+	isLeaving := g.self.Status == Draining && g.age > g.offersUntil
 	switch {
-	case h.yields || g.age < h.offerAfter || g.self.Status == Draining:
+	case h.yields || g.age < h.offerAfter || isLeaving:
 		h.offeredAgainst = 0
 	case rivals.mostFaults <= h.offeredAgainst:
 		h.offeredAgainst = rivals.mostFaults
@@ -331,5 +327,5 @@ func (g *Group) Yields(a netip.Addr) bool { return g.reports.of(a).Stance == yie
 
 // HasFitterPeer reports whether a peer has fewer faults with an address than this proxy.
 func (g *Group) HasFitterPeer(a netip.Addr) bool {
-	return g.rivalsFor(a, Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
+	return g.rivalsFor(a, verdict.Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
 }

@@ -1,0 +1,112 @@
+package monitor
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
+)
+
+// entryTurn is how long a proxy leaves an entry address to its peers while no connector answers. It covers
+// the connectors' attempts on their other endpoints.
+const entryTurn = 20 * time.Second
+
+// tunnels holds the state of the tunnels to tenants. Monitor.mu guards it.
+//
+// Connectors that cannot reach the proxies' hosts send all tunnels to one entry address. If the path to its owner
+// breaks, every proxy loses its tunnels, and no peer looks better. The owner therefore counts a fault while
+// no connector of any tenant answers it, and the proxies take turns until one does. The address carries nothing
+// in that state, so a tenant cannot use this to disturb another.
+type tunnels struct {
+	// connecting is the argument of SetConnecting, and reachable that of SetTunnels.
+	connecting []lb.TenantID
+	reachable  map[lb.TenantID]bool
+	// silentEntries holds the entry addresses on which no connector answered, and when this proxy last had each.
+	silentEntries map[netip.Addr]time.Time
+}
+
+func (t *tunnels) isDown(id lb.TenantID) bool {
+	answers, known := t.reachable[id]
+	return known && !answers
+}
+
+func (t *tunnels) allDown() bool {
+	return len(t.reachable) > 0 && !slices.Contains(slices.Collect(maps.Values(t.reachable)), true)
+}
+
+// SetConnecting names the tenants whose tunnels have not connected since the proxy started. Their addresses
+// count as unchecked, so the proxy leaves them with its peers. That moves no address of a running proxy.
+func (m *Monitor) SetConnecting(tenants []lb.TenantID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outdated = m.outdated || !slices.Equal(tenants, m.tunnels.connecting)
+	m.tunnels.connecting = tenants
+}
+
+// SetTunnels records whether a connector of each tenant answers this proxy. The pings find a broken path
+// long before the health checks do. The caller must not modify the map afterwards.
+func (m *Monitor) SetTunnels(reachable map[lb.TenantID]bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	previous := m.tunnels
+	m.tunnels.reachable = reachable
+
+	for id, t := range m.tenants {
+		if previous.isDown(id) != m.tunnels.isDown(id) {
+			t.findings = nil
+			m.outdated = true
+		}
+	}
+}
+
+// watchEntries updates tunnels.silentEntries.
+func (m *Monitor) watchEntries() {
+	m.mu.Lock()
+	var suspects []netip.Addr
+	if m.tunnels.allDown() {
+		for _, t := range m.tenants {
+			suspects = append(suspects, t.entries...)
+		}
+	}
+	previous := m.tunnels.silentEntries
+	m.mu.Unlock()
+
+	silent := map[netip.Addr]time.Time{}
+	for _, a := range suspects {
+		if m.peers.Announces(a) { // The announcer calls the Monitor, so m.mu must be free.
+			silent[a] = time.Now()
+		} else if time.Since(previous[a]) < entryTurn {
+			silent[a] = previous[a]
+		}
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tunnels.silentEntries = silent
+	m.outdated = m.outdated || !maps.EqualFunc(previous, silent, func(_, _ time.Time) bool { return true })
+}
+
+// addTunnels adds the tunnels that have yet to connect, and the entry addresses.
+func (all findings) addTunnels() {
+	for _, id := range all.tunnels.connecting {
+		if t := all.tenants[id]; t != nil {
+			for a := range t.backends {
+				all.add(a, unchecked(sharedMargin))
+			}
+		}
+	}
+
+	for _, t := range all.tenants {
+		for _, a := range t.entries {
+			var f verdict.Finding
+			if _, isSilent := all.tunnels.silentEntries[a]; isSilent {
+				f = fault("no connector answers while it has this entry address; check the routes and firewalls between it and the clusters")
+			}
+			f.NeedsTraffic = true
+			all.add(a, f)
+		}
+	}
+}
