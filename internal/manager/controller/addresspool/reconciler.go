@@ -29,6 +29,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
+// maxFree is the largest number that the CRD accepts in status.free. An IPv6 range can have more addresses.
+const maxFree = 1<<53 - 1
+
 // StatusInterval is the minimum time between updates of a pool's address counts.
 const StatusInterval = time.Second
 
@@ -177,7 +180,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	t.claims = claimProblem(supply)
 	next := p.DeepCopy()
-	next.Status.Free, next.Status.Allocated, next.Status.Releasing = counts.Free, counts.Allocated, counts.Releasing
+	next.Status.Free = min(counts.Free, maxFree)
+	next.Status.Allocated, next.Status.Releasing = counts.Allocated, counts.Releasing
 	next.Status.Orphaned = int32(len(t.orphaned))
 	if next.Status.Leases, err = r.leases(ctx, p); err != nil {
 		return reconcile.Result{}, err
