@@ -6,13 +6,13 @@ export CGO_ENABLED := 0
 BIG := GOGC=off GOMEMLIMIT=3GiB
 
 # Stop before the first build, which would fail with compiler errors.
-ifneq ($(filter demo test test-% bench%,$(MAKECMDGOALS)),)
+ifneq ($(filter demo test test-% soak bench%,$(MAKECMDGOALS)),)
 ifneq ($(shell uname -s),Linux)
 $(error The demo and the tests need Linux. Open this folder in its development container, as "macOS and Windows" in CONTRIBUTING.md describes)
 endif
 endif
 
-.PHONY: demo test help test-integration test-e2e test-long long-parts check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
+.PHONY: demo test help test-integration test-e2e test-long soak long-parts check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
 
 ##@ Start here
 
@@ -37,6 +37,14 @@ test-e2e: ## Run the end-to-end tests (needs root); select with PART=<name> or R
 
 test-long: ## Run the long tests (needs root); select with SINCE=<commit>, PART or RUN
 	@RUN='$(value RUN)' hack/test.sh long
+
+SEED ?= $(shell date +%s)
+DURATION ?= 10m
+# BINARY is the absolute path of another build of fairlead, such as that of an earlier commit.
+soak: build kube envoy ## Apply random faults under traffic, and check the rules (needs root); accepts SEED and DURATION
+	@hack/deps.sh nft ip conntrack bird pgrep
+	PATH="$$PATH:/usr/sbin:/sbin" FAIRLEAD_SOAK_SEED=$(SEED) FAIRLEAD_SOAK_DURATION=$(DURATION) FAIRLEAD_SOAK_BINARY=$(BINARY) \
+		go test -tags long -count=1 -vet=off -timeout 0 -v -run '^TestSoak$$' ./test/soak
 
 long-parts: ## Describe the parts of test-long; accepts SINCE, and FORMAT=json
 	@go run ./hack/parts -since '$(SINCE)' -list $(or $(FORMAT),text)

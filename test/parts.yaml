@@ -45,6 +45,10 @@ e2e:
   about: Tenants behind NAT
   needs: [build, kube, nft, ip, conntrack, envoy]
   packages: [test/tunnel]
+- name: soak
+  about: The first rounds of one seed of the soak test, and the proxies' probes
+  needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
+  packages: [test/soak]
 - name: demo
   about: Features on the demo's clusters
   needs: [build, kube, nft, envoy]
@@ -77,6 +81,12 @@ long:
   packages: [test/faults]
   covers: [internal/app, internal/proxy, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
+- name: soak
+  about: The rounds in which the soak test has found faults
+  needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
+  packages: [test/soak]
+  covers: [internal/model/verdict, internal/proxy/monitor, internal/proxy/announce/membership, internal/manager/controller/externallb,
+    internal/tunnel/connector]
 - name: announce
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
@@ -189,6 +199,12 @@ long:
   packages: [test/cluster]
   tests: NodeLifecycle
   covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
+- name: power-cut
+  about: Serving from the checkpoint while the hub's control plane stays off
+  needs: [cluster-images]
+  packages: [test/cluster]
+  tests: PowerCut
+  covers: [examples/power-cut, docs/guides/power-cut.md, internal/proxy/checkpoint]
 - name: oldest
   about: The oldest supported Kubernetes, Helm and Gateway API
   needs: [kube, oldest, curl, openssl]

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
@@ -50,26 +48,6 @@ func onSwitch(segment, broken, repaired string) func(env, *lan.Proxy) func() {
 		e.shell(e.Switch, set+broken)
 		return func() { e.shell(e.Switch, set+repaired) }
 	}
-}
-
-func killProcess(e env, p *lan.Proxy) func() {
-	e.must(p.Kill())
-	return func() { e.must(p.Start()) }
-}
-
-func suspendProcess(e env, p *lan.Proxy) func() {
-	e.must(p.Signal(syscall.SIGSTOP))
-	return func() { e.must(p.Signal(syscall.SIGCONT)) }
-}
-
-func powerOff(e env, p *lan.Proxy) func() {
-	e.must(e.PowerOff(p))
-	return func() { e.must(e.PowerOn(p)) }
-}
-
-func loseHub(_ env, p *lan.Proxy) func() {
-	p.Hub.PauseTraffic()
-	return p.Hub.ResumeTraffic
 }
 
 func targetFaults() []matrixFault {
@@ -113,15 +91,6 @@ func linkFaults() []matrixFault {
 		{name: "switch port discards frames", apply: onSwitch("lan0", "nomaster", "master lan0"), cause: "switch"},
 		{name: "heartbeats blocked", apply: onHost(lan.Firewall("input", "udp dport 7980 drop")), cause: "UDP port 7980"},
 		{name: "default route lost", apply: onHost(noDefaultRoute), cause: "route"},
-		{name: "hub unreachable", apply: loseHub, cause: "unreachable"},
-	}
-}
-
-func processFaults() []matrixFault {
-	return []matrixFault{
-		{name: "process killed", apply: killProcess, cause: "unreachable"},
-		{name: "process suspended", apply: suspendProcess, cause: "unreachable"},
-		{name: "host powered off", apply: powerOff, cause: "unreachable"},
 	}
 }
 
@@ -138,13 +107,6 @@ func routeFaults() []matrixFault {
 		{name: "backend port blocked for all", apply: blocked, cause: cannotConnect, onAllHosts: true},
 		{name: "backend unreachable for all", apply: onHost(lan.UnreachableTarget()), cause: "fails the health check", onAllHosts: true},
 	}
-}
-
-func suspendEnvoy(e env, p *lan.Proxy) func() {
-	pid, err := envoytest.ChildPID(p.Envoy)
-	e.must(err)
-	e.must(syscall.Kill(pid, syscall.SIGSTOP))
-	return func() { e.must(p.Envoy.Start()) } // The supervisor has exited.
 }
 
 // warmUp is how long clients must connect before a proxy notices their absence.
@@ -176,7 +138,6 @@ func hostFaults() []matrixFault {
 	closedPort := lan.Firewall("input", "iifname lan0 meta l4proto tcp reject with icmpx admin-prohibited")
 	lostAddresses := lan.Fault{Cause: "ip -o -4 address | awk '$4 ~ /.32$/ { print \"address delete\", $4, \"dev\", $2 }' | ip -batch -"}
 	return []matrixFault{
-		{name: "Envoy hangs", apply: suspendEnvoy, cause: "Envoy"},
 		{name: "SYNs dropped before conntrack", apply: dropBeforeConntrack, cause: "to its peers", delay: warmUp},
 		{name: "firewall rejects the HTTP port", apply: onHost(closedPort), cause: "to its peers"},
 		{name: "network manager removes the addresses", apply: onHost(lostAddresses)},
@@ -213,6 +174,7 @@ func (e env) exposeBoth(name string) []traffic.Route {
 }
 
 // TestFaultMatrix applies faults in turn to the owner of an address, in a pool of two proxies.
+// Stopped processes and partitions belong to test/soak.
 func TestFaultMatrix(t *testing.T) {
 	groups := map[string]struct {
 		faults []matrixFault
@@ -221,7 +183,6 @@ func TestFaultMatrix(t *testing.T) {
 		"targets":    {targetFaults(), env.exposeBoth},
 		"forwarding": {forwardingFaults(), env.exposeBoth},
 		"links":      {linkFaults(), env.exposeBoth},
-		"process":    {processFaults(), env.exposeBoth},
 		"host":       {hostFaults(), env.exposeRoute},
 		"network":    {networkFaults(), env.exposeBoth},
 		"routes":     {routeFaults(), env.exposeRoute},

@@ -18,6 +18,7 @@ import (
 // twoNodeHub is a hub whose control plane node runs the only target, so that its worker can come and go.
 type twoNodeHub struct {
 	env
+	network              *cluster.Namespaces
 	controlPlane, worker cluster.Host
 	route                traffic.Route
 }
@@ -50,7 +51,7 @@ func newTwoNodeHub(t *testing.T) twoNodeHub {
 		c, err := network.Create(t.Context(), "pair", 2)
 		return [2]*cluster.Cluster{c, c}, err
 	})
-	h := twoNodeHub{env: e, controlPlane: e.Nodes[0], worker: e.Nodes[1]}
+	h := twoNodeHub{env: e, network: network, controlPlane: e.Nodes[0], worker: e.Nodes[1]}
 	h.kubectl(`apply -f - <<END
 apiVersion: apps/v1
 kind: Deployment

@@ -21,6 +21,13 @@ var (
 	forwardingOffBounds     = report.AtMost(5, 3.4) // 2.4 and 2.5
 )
 
+// The longest reaction to the loss of the hub, of a tunnel's path and of Envoy, in seconds.
+var (
+	hubLostBounds     = report.AtMost(30, 25)
+	tunnelLostBounds  = report.AtMost(8, 8)
+	envoyKilledBounds = report.AtMost(5, 5)
+)
+
 // The longest reaction to a fault that no health check sees, in seconds.
 var (
 	warningBounds   = report.AtMost(30, 26) // 20.5

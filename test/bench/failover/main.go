@@ -37,7 +37,7 @@ const (
 	addresses     = 1000
 	defaultRounds = 5
 
-	allParts = "gaps,faults,pauses,planned,bgp,direct,warning,blackhole,flood,quiet,cpu"
+	allParts = "gaps,faults,pauses,planned,bgp,direct,hub,tunnel,envoy,warning,blackhole,flood,quiet,cpu"
 )
 
 type bench struct {
@@ -112,6 +112,9 @@ func (b *bench) run(parts []string) (err error) {
 			"bgp":        {b.bgp, three},
 			"direct":     {b.direct, three},
 			"cpu":        {b.cpu, three},
+			"hub":        {b.hubLost, three},
+			"tunnel":     {b.tunnelLost, lan.TunnelOptions()},
+			"envoy":      {b.envoyKilled, lan.Options{Dataplane: "nftables", Proxies: 2, Envoy: true, Cloud: true}},
 			"warning":    {b.warning, twoWithEnvoy},
 			"blackhole":  {b.blackhole, twoWithEnvoy},
 			"flood":      {b.flood, twoWithEnvoy},

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -112,4 +114,63 @@ func (l *Lab) PowerOff(p *Proxy) error {
 func (l *Lab) PowerOn(p *Proxy) error {
 	l.Switch.Up(p.Port)
 	return p.Start()
+}
+
+// Direction selects the packets that a partition discards.
+type Direction string
+
+// Outbound and Inbound are as seen from the proxy.
+const (
+	BothWays Direction = "both ways"
+	Outbound Direction = "outbound"
+	Inbound  Direction = "inbound"
+)
+
+// Neighbor is the other side of a partition: a port of the Switch, or one IPv4 address behind that port.
+type Neighbor struct{ Port, Address string }
+
+// RouterNeighbor stands for everything behind the Router.
+func RouterNeighbor() Neighbor { return Neighbor{Port: "router-lan0"} }
+
+// Partition returns a Fault for the Switch. It discards frames between a proxy's host and a neighbor, so neither
+// sees an error. Faults with different names can be combined.
+func Partition(name string, p *Proxy, other Neighbor, direction Direction) Fault {
+	outbound := fmt.Sprintf("iifname %s oifname %s", p.Port, other.Port)
+	inbound := fmt.Sprintf("iifname %s oifname %s", other.Port, p.Port)
+	if other.Address != "" {
+		outbound += " ip daddr " + other.Address
+		inbound += " ip saddr " + other.Address
+	}
+
+	var rules string
+	if direction != Inbound {
+		rules += outbound + " drop; "
+	}
+	if direction != Outbound {
+		rules += inbound + " drop; "
+	}
+	return Fault{
+		Cause:  fmt.Sprintf("nft 'table bridge %s { chain rules { type filter hook forward priority 0; %s}; }'", name, rules),
+		Repair: "nft delete table bridge " + name,
+	}
+}
+
+func (l *Lab) mountSmallDisk(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m,mode=0700"); err != nil {
+		return fmt.Errorf("mounting %s: %w", dir, err)
+	}
+	l.stops = append(l.stops, func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return nil
+}
+
+// FillDisk leaves no space in a proxy's state directory. It needs Options.SmallDisks.
+func (l *Lab) FillDisk(p *Proxy) (repair func() error, _ error) {
+	path := filepath.Join(l.Dir, p.Name(), "filler")
+	if err := os.WriteFile(path, make([]byte, 4<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		return nil, fmt.Errorf("filling the disk of %s: got %v, want a lack of space", p.Name(), err)
+	}
+	return func() error { return os.Remove(path) }, nil
 }

@@ -65,12 +65,14 @@ type Lab struct {
 	// Target is the host of the targets 10.2.0.50 and 10.2.0.51. NodeHosts are those of AddNodes.
 	Target    *netns.Namespace
 	NodeHosts []*netns.Namespace
+	// ManagerLink is the Manager's connection to the hub.
+	Manager     *testkit.Process
+	ManagerLink *fleet.Relay
 
-	usesEnvoy  bool
-	proxyFlags []string
-	sites      int
-	network    *netns.Network
-	stops      []func()
+	options Options
+	sites   int
+	network *netns.Network
+	stops   []func()
 }
 
 // Proxy is a proxy process and its host.
@@ -107,18 +109,26 @@ type Options struct {
 	Prepare      func(*Lab) error
 	ManagerFlags []string
 	ProxyFlags   []string
+	// Binary is the path of another build of fairlead to run.
+	Binary string
+	// SmallDisks gives each proxy a state directory that FillDisk can fill.
+	SmallDisks bool
+	// Cloud adds the class cloud, whose addresses belong to an external load balancer on the Router.
+	Cloud bool
 }
 
 // StartWith starts a Lab with the given options.
 func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
-	l := &Lab{Dir: dir, usesEnvoy: o.Envoy, proxyFlags: o.ProxyFlags, network: netns.New()}
+	l := &Lab{Dir: dir, Binary: o.Binary, options: o, network: netns.New()}
 	defer func() {
 		if err != nil {
 			l.Close()
 		}
 	}()
-	if l.Binary, err = testkit.Build(ctx, "cmd/fairlead"); err != nil {
-		return nil, err
+	if l.Binary == "" {
+		if l.Binary, err = testkit.Build(ctx, "cmd/fairlead"); err != nil {
+			return nil, err
+		}
 	}
 	server, err := testkit.Build(ctx, "test/cluster/testpod")
 	if err != nil {
@@ -154,6 +164,9 @@ func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
 	for _, p := range l.Proxies {
 		err = errors.Join(err, l.WaitForProxy(ctx, p, func(px *v1alpha1.Proxy) bool { return px.Status.Announcement != nil }))
 	}
+	if err == nil && o.Cloud {
+		err = l.startCloud(ctx)
+	}
 	return l, err
 }
 
@@ -166,6 +179,14 @@ func (l *Lab) plug(host *netns.Namespace, segment string, n int) (port string) {
 	return port
 }
 
+// lanAddress returns the address of a host on the proxies' subnet.
+func lanAddress(hostNumber int, ipv6 bool) netip.Addr {
+	if ipv6 {
+		return netip.MustParseAddr(fmt.Sprint("fd01::", hostNumber))
+	}
+	return netip.MustParseAddr(fmt.Sprint("10.1.0.", hostNumber))
+}
+
 func forward(host *netns.Namespace) {
 	host.Sysctl("ipv4/ip_forward", "1")
 	host.Sysctl("ipv6/conf/all/forwarding", "1")
@@ -174,6 +195,10 @@ func forward(host *netns.Namespace) {
 func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	o.Hub.Name = "hub"
 	o.Hub.Dir = filepath.Join(l.Dir, "hub")
+	if o.Cloud {
+		o.Hub.DualStack = true
+		o.Hub.Controllers = []string{"namespace", "serviceaccount", "root-ca-publisher", "clusterrole-aggregation", "garbage-collector"}
+	}
 	l.Hub, err = testkit.Start(ctx, o.Hub)
 	if err != nil {
 		return err
@@ -193,6 +218,14 @@ func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
+	if l.ManagerLink, kubeconfig, err = l.link(l.Hub, kubeconfig, "manager"); err != nil {
+		return err
+	}
+	if o.Cloud {
+		if err := rbac.InstallExternalLoadBalancer(ctx, l.Hub.RESTConfig()); err != nil {
+			return err
+		}
+	}
 	if o.Prepare != nil {
 		if err := o.Prepare(l); err != nil {
 			return err
@@ -200,10 +233,34 @@ func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	}
 
 	args := append([]string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}, o.ManagerFlags...)
-	if _, err := l.Run(nil, "manager", l.Binary, args...); err != nil {
+	if l.Manager, err = l.Run(nil, "manager", l.Binary, args...); err != nil {
 		return err
 	}
 	return l.Apply(ctx, objects)
+}
+
+// link returns a relay to a cluster's API server for a process outside the network, and a copy of kubeconfig that uses it.
+func (l *Lab) link(to *testkit.ControlPlane, kubeconfig, name string) (_ *fleet.Relay, path string, _ error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, "", err
+	}
+	relay := fleet.NewRelay(listener, to.APIServerAddress())
+	l.stops = append(l.stops, relay.Close)
+
+	path = filepath.Join(l.Dir, name+"-to-"+to.Name()+".kubeconfig")
+	return relay, path, relay.Kubeconfig(kubeconfig, path)
+}
+
+// linkHost makes a cluster's API server reachable from a host, through its loopback interface.
+func (l *Lab) linkHost(host *netns.Namespace, to *testkit.ControlPlane) (*fleet.Relay, error) {
+	listener, err := host.Listen("tcp", to.APIServerAddress().String())
+	if err != nil {
+		return nil, err
+	}
+	relay := fleet.NewRelay(listener, to.APIServerAddress())
+	l.stops = append(l.stops, relay.Close)
+	return relay, nil
 }
 
 // StartProxy starts the proxy edge-i on a new host, whose addresses end in 10+i.
@@ -220,12 +277,15 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 	if err != nil {
 		return err
 	}
-	listener, err := p.Host.Listen("tcp", l.Hub.APIServerAddress().String())
-	if err != nil {
+	p.MAC = ifi.HardwareAddr.String()
+	if p.Hub, err = l.linkHost(p.Host, l.Hub); err != nil {
 		return err
 	}
-	p.Hub, p.MAC = fleet.NewRelay(listener, l.Hub.APIServerAddress()), ifi.HardwareAddr.String()
-	l.stops = append(l.stops, p.Hub.Close)
+	if l.options.SmallDisks {
+		if err := l.mountSmallDisk(filepath.Join(l.Dir, name)); err != nil {
+			return err
+		}
+	}
 	kubeconfig, err := l.Hub.UserKubeconfig(v1alpha1.ProxyUserPrefix+name, v1alpha1.ProxyGroup)
 	if err != nil {
 		return err
@@ -235,8 +295,11 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 		"proxy", "--name=" + name, "--pool=edge", "--dataplane=" + dataplane,
 		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=" + metricsAddress,
 	}
-	args = append(args, l.proxyFlags...)
-	if l.usesEnvoy {
+	args = append(args, l.options.ProxyFlags...)
+	if l.options.Cloud {
+		args = append(args, fmt.Sprintf("--address=%s,%s", lanAddress(p.hostNumber, false), lanAddress(p.hostNumber, true)))
+	}
+	if l.options.Envoy {
 		runtimeDir := filepath.Join(l.Dir, name+"-run")
 		args = append(args, "--http-dataplane=envoy", "--runtime-dir="+runtimeDir)
 		p.Envoy, err = l.startEnvoy(p.Host, runtimeDir)

@@ -10,12 +10,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // The ports of a Site's Pods.
@@ -35,20 +39,22 @@ const (
 // Pod is a Pod of a Site. Its servers run in this process.
 type Pod struct {
 	traffic.Identity
-	Address string
+	// Address6 is set only with SiteOptions.DualStack.
+	Address, Address6 string
 	// Connections counts those to the CountedPort.
 	Connections atomic.Int64
 }
 
 func (s *Site) startPods(ctx context.Context) error {
-	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: "node"},
-		Spec:       corev1.NodeSpec{PodCIDR: "10.244.0.0/16"},
-		Status: corev1.NodeStatus{
-			Addresses:  []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "192.168.0.2"}},
-			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
-		},
+	node := readyNode(siteNodeName, netip.MustParseAddr("192.168.0.2"))
+	if s.Node != nil {
+		node = readyNode(siteNodeName, lanAddress(siteNodeNumber, false), lanAddress(siteNodeNumber, true))
 	}
+	node.Spec.PodCIDRs = []string{podCIDR}
+	if s.options.DualStack {
+		node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, podCIDR6)
+	}
+	node.Spec.PodCIDR = podCIDR
 	if err := s.API.Create(ctx, node); err != nil {
 		return err
 	}
@@ -60,6 +66,10 @@ func (s *Site) startPods(ctx context.Context) error {
 		}
 		s.Pods = append(s.Pods, p)
 		s.PodHost.Address("eth0", p.Address+"/24")
+		if s.options.DualStack {
+			p.Address6 = fmt.Sprint("fd44:1::", 2+i)
+			s.PodHost.Address("eth0", p.Address6+"/64")
+		}
 		err := errors.Join(
 			s.serveTCP(p, HTTPPort, p.answerHTTP),
 			s.serveTCP(p, PrivatePort, p.answerHTTP),
@@ -87,13 +97,43 @@ func (s *Site) createPod(ctx context.Context, p *Pod) error {
 
 	pod.Status.Phase = corev1.PodRunning
 	pod.Status.PodIP = p.Address
-	pod.Status.PodIPs = []corev1.PodIP{{IP: p.Address}}
+	for _, address := range p.addresses() {
+		pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: address})
+	}
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	return s.API.Status().Update(ctx, pod)
 }
 
-func (s *Site) serveTCP(p *Pod, port int, handle func(net.Conn)) error {
-	listener, err := s.PodHost.Listen("tcp4", fmt.Sprint(p.Address, ":", port))
+// SetReady changes the readiness of a Pod. Its servers keep running.
+func (s *Site) SetReady(ctx context.Context, p *Pod, status corev1.ConditionStatus) error {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Pod}}
+	patch := fmt.Appendf(nil, `{"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, status)
+	return s.API.Status().Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch))
+}
+
+func (p *Pod) addresses() []string {
+	if p.Address6 == "" {
+		return []string{p.Address}
+	}
+	return []string{p.Address, p.Address6}
+}
+
+func (s *Site) serveTCP(p *Pod, port int, handle func(net.Conn)) (err error) {
+	for _, address := range p.addresses() {
+		err = errors.Join(err, s.listenTCP(net.JoinHostPort(address, strconv.Itoa(port)), handle))
+	}
+	return err
+}
+
+func (s *Site) serveUDP(p *Pod, port int, answer func([]byte) []byte) (err error) {
+	for _, address := range p.addresses() {
+		err = errors.Join(err, s.listenUDP(net.JoinHostPort(address, strconv.Itoa(port)), answer))
+	}
+	return err
+}
+
+func (s *Site) listenTCP(address string, handle func(net.Conn)) error {
+	listener, err := s.PodHost.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
@@ -114,8 +154,8 @@ func (s *Site) serveTCP(p *Pod, port int, handle func(net.Conn)) error {
 	return nil
 }
 
-func (s *Site) serveUDP(p *Pod, port int, answer func([]byte) []byte) error {
-	conn, err := s.PodHost.ListenPacket("udp4", fmt.Sprint(p.Address, ":", port))
+func (s *Site) listenUDP(address string, answer func([]byte) []byte) error {
+	conn, err := s.PodHost.ListenPacket("udp", address)
 	if err != nil {
 		return err
 	}

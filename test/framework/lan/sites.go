@@ -1,12 +1,14 @@
 package lan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -26,26 +28,52 @@ import (
 const (
 	connectorUser = 65532
 
+	podCIDR, podCIDR6 = "10.244.0.0/16", "fd44::/16"
+	siteNodeName      = "node"
+	// siteNodeNumber is the last part of the addresses of a routed Site's Node.
+	siteNodeNumber = 31
+
 	natRules = `nft 'table ip site {
 	chain postrouting { type nat hook postrouting priority 100; oifname wan0 masquerade fully-random; }
 	chain firewall { type filter hook prerouting priority 0; iifname wan0 ct state new drop; }
 }'`
 )
 
-// Site is a tenant cluster behind NAT, which the proxies reach through a tunnel. All Sites have the same addresses:
+// Site is a tenant cluster with one Node and two Pods. All Sites have the same Pod addresses. Behind NAT, the
+// proxies reach them through a tunnel:
 //
 //	Router ── wan0 ── NAT ─┬─ the Pods web-0 and web-1    10.244.1.2 and 10.244.1.3
 //	                       └─ a host for each connector   10.244.2.2 and 10.244.3.2
+//
+// A Lab can also have one routed Site, whose Node is on the proxies' subnet and runs the real kube-proxy.
 type Site struct {
-	Name         string
-	API          client.Client
-	NAT, PodHost *netns.Namespace
-	Pods         []*Pod
-	Agent        *testkit.Process
-	Connectors   []*Connector
+	Name string
+	API  client.Client
+	// A Site has either NAT or Node.
+	NAT, Node, PodHost *netns.Namespace
+	Pods               []*Pod
+	Agent              *testkit.Process
+	// HubLink and APILink are the Agent's connections to the hub and to its own cluster.
+	HubLink, APILink *fleet.Relay
+	Connectors       []*Connector
+	Plane            *testkit.ControlPlane
+	// Neighbor is the Site as the proxies' side of the Switch sees it.
+	Neighbor Neighbor
 
-	lab   *Lab
-	plane *testkit.ControlPlane
+	lab     *Lab
+	options SiteOptions
+}
+
+// SiteOptions configures a Site.
+type SiteOptions struct {
+	Name string
+	// TargetType makes the Site a routed one. Without it, the Site has a tunnel.
+	TargetType v1alpha1.TargetType
+	// Classes lists the Tenant's classes, the default one first.
+	Classes []string
+	// DualStack gives the Pods IPv6 addresses too.
+	DualStack  bool
+	AgentFlags []string
 }
 
 // Connector is a connector process without privileges, and its host.
@@ -59,50 +87,96 @@ func TunnelOptions() Options {
 	return Options{Dataplane: "nftables", Proxies: 2, Envoy: true, ProxyFlags: []string{"--wireguard=userspace"}}
 }
 
-// AddSite starts a Site and joins it to the hub. It does not wait for the tunnel.
+// AddSite starts a Site with a tunnel and joins it to the hub. It does not wait for the tunnel.
 func (l *Lab) AddSite(ctx context.Context, name string, agentFlags ...string) (*Site, error) {
-	s := &Site{Name: name, lab: l, NAT: l.network.Namespace(name)}
+	return l.AddSiteWith(ctx, SiteOptions{Name: name, Classes: []string{"layer2"}, AgentFlags: agentFlags})
+}
+
+// AddSiteWith is like AddSite, with options.
+func (l *Lab) AddSiteWith(ctx context.Context, o SiteOptions) (*Site, error) {
+	s := &Site{Name: o.Name, lab: l, options: o}
 	l.sites++
-	l.plug(s.NAT, "wan0", 20+l.sites)
-	forward(s.NAT)
-	s.NAT.Route("0.0.0.0/0", "10.3.0.1")
-	s.PodHost = s.addHost("pods", 1)
-	if err := l.network.Err(); err != nil {
-		return nil, err
-	}
-	if _, err := Shell(s.NAT, natRules); err != nil {
-		return nil, err
+	connect, startForwarding := s.connectNAT, s.startConnectors
+	if o.TargetType != "" {
+		connect, startForwarding = s.connectNode, s.startKubeProxy
 	}
 
-	if err := s.startCluster(ctx); err != nil {
+	if err := connect(); err != nil {
 		return nil, err
 	}
-	if err := s.startPods(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.startAgent(ctx, agentFlags); err != nil {
-		return nil, err
-	}
-	for lane := range tunneladdr.Lanes {
-		if err := s.startConnector(ctx, lane); err != nil {
+	for _, start := range []func(context.Context) error{s.startCluster, s.startPods, s.startAgent, startForwarding} {
+		if err := start(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return s, nil
 }
 
+func (s *Site) connectNAT() error {
+	hostNumber := 20 + s.lab.sites
+	s.NAT = s.lab.network.Namespace(s.Name)
+	s.lab.plug(s.NAT, "wan0", hostNumber)
+	s.Neighbor = Neighbor{Port: RouterNeighbor().Port, Address: fmt.Sprint("10.3.0.", hostNumber)}
+	forward(s.NAT)
+	s.NAT.Route("0.0.0.0/0", "10.3.0.1")
+	s.PodHost = s.addHost("pods", 1)
+	if err := s.lab.network.Err(); err != nil {
+		return err
+	}
+	_, err := Shell(s.NAT, natRules)
+	return err
+}
+
+func (s *Site) connectNode() error {
+	s.Node = s.lab.network.Namespace(s.Name)
+	s.Neighbor = Neighbor{Port: s.lab.plug(s.Node, "lan0", siteNodeNumber)}
+	forward(s.Node)
+	s.Node.Route("0.0.0.0/0", "10.1.0.1")
+	s.Node.Route("::/0", "fd01::1")
+	s.PodHost = s.addHost("pods", 1)
+	for _, p := range s.lab.Proxies {
+		p.Host.Route(podCIDR, lanAddress(siteNodeNumber, false).String())
+		p.Host.Route(podCIDR6, lanAddress(siteNodeNumber, true).String())
+	}
+	return s.lab.network.Err()
+}
+
 func (s *Site) addHost(name string, subnet int) *netns.Namespace {
-	host := s.lab.network.Namespace(s.Name + "-" + name)
+	gateway, host := cmp.Or(s.NAT, s.Node), s.lab.network.Namespace(s.Name+"-"+name)
 	prefix := fmt.Sprintf("10.244.%d.", subnet)
-	s.NAT.Link(name, host, "eth0")
-	s.NAT.Address(name, prefix+"1/24")
+	gateway.Link(name, host, "eth0")
+	gateway.Address(name, prefix+"1/24")
 	host.Address("eth0", prefix+"2/24")
 	host.Route("0.0.0.0/0", prefix+"1")
+
+	if s.options.DualStack {
+		prefix := fmt.Sprintf("fd44:%d::", subnet)
+		gateway.Address(name, prefix+"1/64")
+		host.Address("eth0", prefix+"2/64")
+		host.Route("::/0", prefix+"1")
+	}
 	return host
 }
 
+func (s *Site) startKubeProxy(ctx context.Context) error {
+	if _, err := s.lab.linkHost(s.Node, s.Plane); err != nil {
+		return err
+	}
+	cidrs := []netip.Prefix{netip.MustParsePrefix(podCIDR), netip.MustParsePrefix(podCIDR6)}
+	return s.lab.startKubeProxy(ctx, s.Plane, testkit.KubeProxy{Node: siteNodeName, Host: s.Node, ClusterCIDRs: cidrs})
+}
+
+func (s *Site) startConnectors(ctx context.Context) error {
+	for lane := range tunneladdr.Lanes {
+		if err := s.startConnector(ctx, lane); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s *Site) startCluster(ctx context.Context) (err error) {
-	s.plane, err = testkit.Start(ctx, testkit.Options{
+	s.Plane, err = testkit.Start(ctx, testkit.Options{
 		Name:      s.Name,
 		Dir:       filepath.Join(s.lab.Dir, s.Name),
 		DualStack: true,
@@ -112,13 +186,13 @@ func (s *Site) startCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.lab.stops = append(s.lab.stops, func() { s.plane.Stop(context.Background()) })
+	s.lab.stops = append(s.lab.stops, func() { s.Plane.Stop(context.Background()) })
 
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}
-	config := s.plane.RESTConfig()
+	config := s.Plane.RESTConfig()
 	s.API, err = client.New(config, client.Options{Scheme: scheme})
 	if err != nil {
 		return err
@@ -126,9 +200,16 @@ func (s *Site) startCluster(ctx context.Context) (err error) {
 	return errors.Join(rbac.InstallTenant(ctx, config), rbac.InstallIngress(ctx, config), rbac.InstallTunnel(ctx, config))
 }
 
-func (s *Site) startAgent(ctx context.Context, flags []string) error {
-	const tenant = `{kind: Tenant, metadata: {name: %s}, spec: {tunnel: true, classes: [layer2], defaultClass: layer2}}`
-	if err := s.lab.Apply(ctx, fmt.Sprintf(tenant, s.Name)); err != nil {
+func (s *Site) startAgent(ctx context.Context) error {
+	reach, flags := "tunnel: true", append([]string{"--tunnel"}, s.options.AgentFlags...)
+	if s.Node != nil {
+		reach = fmt.Sprintf(`targetType: %s, targetCIDRs: ["%s/32", "%s/128", %q, %q]`,
+			s.options.TargetType, lanAddress(siteNodeNumber, false), lanAddress(siteNodeNumber, true), podCIDR, podCIDR6)
+		flags = s.options.AgentFlags
+	}
+	const tenant = `{kind: Tenant, metadata: {name: %s}, spec: {%s, classes: [%s], defaultClass: %s}}`
+	classes := s.options.Classes
+	if err := s.lab.Apply(ctx, fmt.Sprintf(tenant, s.Name, reach, strings.Join(classes, ", "), classes[0])); err != nil {
 		return err
 	}
 
@@ -140,13 +221,20 @@ func (s *Site) startAgent(ctx context.Context, flags []string) error {
 	if err != nil {
 		return err
 	}
-	kubeconfig, err := s.plane.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-agent")
+	kubeconfig, err := s.Plane.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-agent")
 	if err != nil {
 		return err
 	}
 
+	if s.HubLink, hubKubeconfig, err = s.lab.link(s.lab.Hub, hubKubeconfig, s.Name+"-agent"); err != nil {
+		return err
+	}
+	if s.APILink, kubeconfig, err = s.lab.link(s.Plane, kubeconfig, s.Name+"-agent"); err != nil {
+		return err
+	}
+
 	args := []string{
-		"agent", "--tenant=" + s.Name, "--ingress", "--tunnel", "--metrics-address=",
+		"agent", "--tenant=" + s.Name, "--ingress", "--metrics-address=",
 		"--hub-kubeconfig=" + hubKubeconfig, "--kubeconfig=" + kubeconfig,
 	}
 	s.Agent, err = s.lab.Run(nil, s.Name+"-agent", s.lab.Binary, append(args, flags...)...)
@@ -155,11 +243,9 @@ func (s *Site) startAgent(ctx context.Context, flags []string) error {
 
 func (s *Site) startConnector(ctx context.Context, lane int) error {
 	host := s.addHost(fmt.Sprint("connector-", lane), 2+lane)
-	listener, err := host.Listen("tcp", s.plane.APIServerAddress().String())
-	if err != nil {
+	if _, err := s.lab.linkHost(host, s.Plane); err != nil {
 		return err
 	}
-	s.lab.stops = append(s.lab.stops, fleet.NewRelay(listener, s.plane.APIServerAddress()).Close)
 
 	kubeconfig, err := s.connectorKubeconfig(ctx)
 	if err != nil {
@@ -188,7 +274,7 @@ func (s *Site) startConnector(ctx context.Context, lane int) error {
 
 // connectorKubeconfig writes a file outside the Lab's directory, which only root can read.
 func (s *Site) connectorKubeconfig(ctx context.Context) (string, error) {
-	path, err := s.plane.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-connector")
+	path, err := s.Plane.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-connector")
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,90 @@
+//go:build long
+
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+)
+
+// TestPowerCut turns a hub off, starts only its worker, and follows the guide to serve another cluster's API server.
+func TestPowerCut(t *testing.T) {
+	h := newTwoNodeHub(t)
+	other, err := h.network.Create(t.Context(), "other", 1)
+	kubetest.Must(t, err)
+	requestAPIServer := h.exposeAPIServer(other)
+	h.waitForAnnouncers(h.Nodes...)
+	h.eventually("the endpoint responds", requestAPIServer)
+
+	kubetest.Must(t, errors.Join(h.network.PowerOff(h.controlPlane), h.network.PowerOff(h.worker)))
+	kubetest.Must(t, h.network.PowerOn(h.worker))
+	h.eventually("the worker's container runtime is up", func() error {
+		_, err := shell(h.worker, "pgrep -x kubelet && pgrep -x containerd")
+		return err
+	})
+	for range 5 {
+		time.Sleep(2 * time.Second)
+		if requestAPIServer() == nil {
+			t.Fatal("the endpoint responds without the procedure")
+		}
+	}
+
+	text, err := os.ReadFile("docs/guides/power-cut.md")
+	kubetest.Must(t, err)
+	manifest, err := os.ReadFile("examples/power-cut/proxy.yaml")
+	kubetest.Must(t, err)
+	h.on(h.worker, fmt.Sprintf("cat >/run/proxy.yaml <<'END'\n%sEND", manifest))
+	g := guide{env: h.env, text: string(text), variables: fmt.Sprintf("cd /run\nexport IMAGE=fairlead:latest KUBECONFIG=%s\n", h.Kubeconfig)}
+	g.runOn(h.worker, "Start the proxy")
+	h.eventually("the endpoint responds without the hub", requestAPIServer)
+
+	kubetest.Must(t, h.network.PowerOn(h.controlPlane))
+	h.eventually("the hub responds", func() error {
+		_, err := shell(client, "kubectl get --raw /readyz --request-timeout=3s --kubeconfig "+h.Kubeconfig)
+		return err
+	})
+	g.runOn(h.worker, "Return to the DaemonSet")
+	for range 30 {
+		time.Sleep(time.Second)
+		kubetest.Must(t, requestAPIServer())
+	}
+	g.run("Check the hub")
+	h.eventually("status shows no problem", func() error {
+		_, err := h.fairlead("status")
+		return err
+	})
+	h.waitForAnnouncers(h.Nodes...)
+	kubetest.Must(t, requestAPIServer())
+}
+
+// exposeAPIServer creates a load balancer for a cluster's API server, and returns a function that sends a request to it.
+func (h twoNodeHub) exposeAPIServer(c *cluster.Cluster) (request func() error) {
+	h.kubectl(`apply -f - <<END
+apiVersion: fairlead.dev/v1alpha1
+kind: TargetGroup
+metadata: {name: api, labels: {app: api}}
+spec:
+  targets: [{name: control-plane, uid: control-plane, addresses: [%s]}]
+---
+apiVersion: cluster.x-k8s.io/v1beta1
+kind: LoadBalancer
+metadata: {name: api}
+spec:
+  selector: {matchLabels: {app: api}}
+  ports: [{port: 6443}]
+END`, c.Nodes[0].IP())
+	h.kubectl("wait lb/api --for=condition=Ready --timeout=2m")
+
+	address := h.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
+	return func() error {
+		const script = "kubectl get --raw /readyz --request-timeout=3s --tls-server-name kubernetes --server https://%s:6443 --kubeconfig %s"
+		_, err := shell(client, fmt.Sprintf(script, address, c.Kubeconfig))
+		return err
+	}
+}

@@ -1,0 +1,43 @@
+//go:build long
+
+package soak
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/test/framework/lan"
+)
+
+// TestSoakRegressions repeats the rounds in which the soak test has found a fault. It applies each to every
+// proxy, because the result can depend on which one has an address.
+func TestSoakRegressions(t *testing.T) {
+	partition := func(other Kind) func(int) Fault {
+		return func(n int) Fault {
+			return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Kind: other}, Direction: lan.BothWays}
+		}
+	}
+	killEnvoy := func(n int) Fault { return Fault{Action: Kill, Party: Party{Envoy, n}} }
+	split := func(n int) Fault {
+		return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Proxy, 3 - n}, Direction: lan.BothWays}
+	}
+
+	for name, c := range map[string]struct {
+		topology Topology
+		faults   []func(proxy int) Fault
+	}{
+		"announced": {Topology{Entry: ARP, Targets: Tunnel, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), split}},
+		"external":  {Topology{Entry: External, Targets: Pods, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), killEnvoy}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := startWorld(t, c.topology)
+			for _, fault := range c.faults {
+				for n := 1; n <= c.topology.Proxies; n++ {
+					if !w.play(Round{Faults: []Fault{fault(n)}, Changes: Restrictions}) {
+						return
+					}
+				}
+			}
+		})
+	}
+}
