@@ -100,3 +100,28 @@ func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
 		t.Errorf("got the renewal time %v after %d abandoned requests, want a renewal at the first attempt", l.lastRenewal, abandoned)
 	}
 }
+
+// The hub answers a read before the watch delivers the deletion, so for a moment a deletion looks like a restore.
+func TestDeletedObjectIsNotMistakenForRestore(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	api := fake.NewClientBuilder().WithScheme(scheme).Build()
+	cached := []client.Object{&v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: "web", UID: "web", ResourceVersion: "5"}}}
+
+	for staysInCache, want := range map[time.Duration]error{time.Second: nil, time.Hour: errHubRestored} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			l := &leaseRenewer{registrar: &Registrar{hub: api}, newest: func(context.Context) ([]client.Object, error) {
+				if time.Since(began) < staysInCache {
+					return cached, nil
+				}
+				return nil, nil
+			}}
+			if sessionErr, err := l.checkObjectRollback(t.Context(), cached); err != nil || !errors.Is(sessionErr, want) {
+				t.Errorf("with the object cached for %s: got %v and %v, want %v", staysInCache, sessionErr, err, want)
+			}
+		})
+	}
+}
