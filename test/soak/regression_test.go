@@ -21,11 +21,15 @@ func TestSoakRegressions(t *testing.T) {
 		return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Proxy, 3 - n}, Direction: lan.BothWays}
 	}
 
+	cutOffConnector := func(n int) Fault {
+		return Fault{Action: Partition, Party: Party{Connector, n}, Other: Party{Kind: Cluster}, Direction: lan.BothWays}
+	}
+
 	for name, c := range map[string]struct {
 		topology Topology
 		faults   []func(proxy int) Fault
 	}{
-		"announced": {Topology{Entry: ARP, Targets: Tunnel, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), split}},
+		"announced": {Topology{Entry: ARP, Targets: Tunnel, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), split, cutOffConnector}},
 		"external":  {Topology{Entry: External, Targets: Pods, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), killEnvoy}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -79,8 +79,8 @@ func exceptions() []exception {
 		applies:   anyFault(func(t Topology, f Fault) bool { return t.Entry == ARP && f.separates(Proxy, Clients) }),
 	}, {
 		situation: "A connector reaches the proxies, but no Pods",
-		effect:    "The proxies that use it fail, and `status` blames the targets; delete the connector's Pod",
-		waives:    []Rule{Available, Named},
+		effect:    "The proxies use the other connector, but `status` shows nothing; the connector logs it",
+		waives:    []Rule{Named},
 		applies:   anyFault(func(_ Topology, f Fault) bool { return f.separates(Connector, Cluster) }),
 	}, {
 		situation: "A proxy misses changes, and a second fault stops its peers or separates them from it",

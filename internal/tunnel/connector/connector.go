@@ -84,6 +84,8 @@ type Connector struct {
 	state   ping.State
 	// portUsable is when the UDP socket was opened or last received a ping.
 	portUsable time.Time
+	// wasCutOff limits the log to one line for each silence of the targets.
+	wasCutOff bool
 }
 
 // New returns a Connector. The caller must call Run.

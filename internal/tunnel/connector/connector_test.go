@@ -81,3 +81,26 @@ func TestLimitsGrowWithMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestConnectorIsCutOffWhileNoTargetAnswers(t *testing.T) {
+	var s silence
+	start := time.Now()
+	expect := func(what string, after time.Duration, want bool) {
+		t.Helper()
+		if got := s.isCutOff(start.Add(after)); got != want {
+			t.Errorf("%s: got %t, want %t", what, got, want)
+		}
+	}
+
+	expect("idle", time.Hour, false)
+	s.attempted(start)
+	expect("one lost SYN", time.Second, false)
+	s.attempted(start.Add(time.Second))
+	expect("no answer", cutOffAfter, true)
+	expect("no further attempts", time.Minute, false)
+
+	s.attempted(start.Add(time.Minute))
+	expect("a new attempt after a pause", time.Minute+time.Second, false)
+	s.answered()
+	expect("another target answers", time.Minute+cutOffAfter, false)
+}

@@ -325,7 +325,21 @@ func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.
 		if p.Address == from.Addr() {
 			p.request, p.pinged, p.lookups = request, time.Now(), 0
 			c.portUsable = p.pinged
-			c.link.sendPing(to, from, ping.Reply{State: c.state})
+			c.link.sendPing(to, from, ping.Reply{State: c.reportedState(p.pinged)})
 		}
 	}
+}
+
+// reportedState makes a connector that reaches no target look like a draining one, so that the proxies prefer the other.
+func (c *Connector) reportedState(now time.Time) ping.State {
+	isCutOff := c.tcp.silence.isCutOff(now)
+	if isCutOff && !c.wasCutOff {
+		c.logger.Warn("no target answers; asking the proxies to prefer the other connector")
+	}
+	c.wasCutOff = isCutOff
+
+	if isCutOff && c.state == ping.Serving {
+		return ping.Draining
+	}
+	return c.state
 }

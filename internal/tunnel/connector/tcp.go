@@ -95,6 +95,7 @@ type tcpForwarder struct {
 	open, early           atomic.Int64
 	sendFree, receiveFree atomic.Int64
 	scratch               scratchPool
+	silence               silence
 
 	mu    sync.Mutex
 	gates map[netip.AddrPort]*gate
@@ -257,7 +258,12 @@ func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
 		f.metrics.overLimit.Inc()
 		return nil, errors.New("too many connections")
 	}
+
+	f.silence.attempted(time.Now())
 	conn, err := dialTCP(f.ctx, target)
+	if err == nil || errors.Is(err, unix.ECONNREFUSED) {
+		f.silence.answered()
+	}
 	if err != nil {
 		f.open.Add(-1)
 		f.metrics.dialFailed.Inc()
