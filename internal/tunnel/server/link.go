@@ -69,7 +69,7 @@ func checkRange(own netlink.Link, aliases netip.Prefix) error {
 			}
 			return to != aliases
 		}
-		isSubnet := route.Protocol == unix.RTPROT_KERNEL
+		isSubnet := route.Protocol == unix.RTPROT_KERNEL && to.Bits() > 0 // The default routes for replies have that protocol too.
 		if to.Bits() >= aliases.Bits() || isSubnet {
 			conflict = fmt.Errorf("the alias range %s overlaps the host's route to %s; "+
 				"remove the route, or change the manager's --tunnel-alias-range", aliases, to)
