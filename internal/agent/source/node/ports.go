@@ -15,6 +15,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/translate"
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -112,7 +114,11 @@ func (p *portProber) start(port syncer.NodePort) *portWait {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 
-	if port.Pods == syncer.PodsReady {
+	switch {
+	case port.Pods != syncer.PodsReady:
+	case translate.ProbesDisabled(port.Service):
+		cancel()
+	default:
 		port.Service = port.Service.DeepCopy() // The probe outlives the reconcile.
 		go func() {
 			defer cancel()
@@ -219,7 +225,11 @@ func getsConnections(g *v1alpha1.TargetGroup, i int) bool {
 // connectToPort returns nil if a TCP port accepts a connection, or if a UDP port does not refuse an
 // empty datagram.
 func connectToPort(ctx context.Context, protocol v1.Protocol, address netip.AddrPort) error {
-	conn, err := (&net.Dialer{}).DialContext(ctx, strings.ToLower(string(protocol)), address.String())
+	var dialer net.Dialer
+	if protocol == v1.ProtocolTCP {
+		dialer.Control = hideFromApplication
+	}
+	conn, err := dialer.DialContext(ctx, strings.ToLower(string(protocol)), address.String())
 	if err != nil {
 		return err
 	}
@@ -238,4 +248,13 @@ func connectToPort(ctx context.Context, protocol v1.Protocol, address netip.Addr
 		return err
 	}
 	return nil
+}
+
+// hideFromApplication makes Linux hold the last ACK of the handshake back, and close with a reset. The Pod's kernel
+// then answers, but the application accepts no connection. See "Probes" in docs/concepts/health.md.
+func hideFromApplication(_, _ string, socket syscall.RawConn) error {
+	return socket.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+		_ = unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	})
 }
