@@ -891,6 +891,12 @@ spec:
                                 maxLength: 253
                                 minLength: 1
                                 type: string
+                              credentialsVersion:
+                                description: |-
+                                  credentialsVersion is any text that changes with the passwords. Proxies acknowledge only Routes, so this
+                                  makes the Route's conditions wait for new passwords too. Agents use the Secret's resource version.
+                                maxLength: 64
+                                type: string
                               realm:
                                 description: realm is shown by browsers when they
                                   ask for the password.

@@ -11,6 +11,11 @@ type BasicAuth struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Credentials string `json:"credentials"`
+	// credentialsVersion is any text that changes with the passwords. Proxies acknowledge only Routes, so this
+	// makes the Route's conditions wait for new passwords too. Agents use the Secret's resource version.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	CredentialsVersion string `json:"credentialsVersion,omitempty"`
 }
 
 // ExternalAuthStyle selects how a proxy asks an authenticator, and how it treats a denial.

@@ -63,6 +63,8 @@ func NeedsOf(ing *networkingv1.Ingress) *Needs {
 type Prepared struct {
 	// Credentials names the RouteCertificate with the passwords, or is "".
 	Credentials string
+	// CredentialsVersion is the resource version of their Secret.
+	CredentialsVersion string
 	// AuthByRule is true if an Ingress serves the authenticator. Otherwise, Backends may hold it.
 	AuthByRule bool
 	Backends   []v1alpha1.RouteBackend
@@ -98,6 +100,7 @@ func (p *Prepared) Borrow(mainRoute *v1alpha1.Route, name string) {
 func (s *settings) usePrepared(p Prepared) {
 	if s.rule.BasicAuth != nil && p.Credentials != "" {
 		s.rule.BasicAuth.Credentials = p.Credentials
+		s.rule.BasicAuth.CredentialsVersion = p.CredentialsVersion
 	}
 	if s.rule.ExternalAuth != nil && p.AuthByRule {
 		s.rule.ExternalAuth.Backend = ""

@@ -109,13 +109,17 @@ func (m *model) convertBasicAuth(p *routePolicy) error {
 
 	key := syncer.Key{Namespace: p.Namespace, Name: auth.SecretName}
 	name := hubname.Unique("passwords", originSecret, key.String())
+	var version string
 	err := m.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
+		if secret != nil {
+			version = secret.ResourceVersion
+		}
 		return copyPasswords(name, key, secret)
 	})
 	if err != nil {
 		return err
 	}
-	p.settings.BasicAuth = &v1alpha1.BasicAuth{Realm: auth.Realm, Credentials: name}
+	p.settings.BasicAuth = &v1alpha1.BasicAuth{Realm: auth.Realm, Credentials: name, CredentialsVersion: version}
 	return nil
 }
 

@@ -128,12 +128,15 @@ func sameForGateway(a, b *clusterv1.LoadBalancer) bool {
 		reflect.DeepEqual(withoutPorts(a).Spec, withoutPorts(b).Spec)
 }
 
-// updateSecret accepts new contents. A Secret that becomes valid or invalid changes its listeners and policies.
+// updateSecret accepts new certificates. A Secret that becomes valid or invalid changes its listeners and policies.
 func (m *model) updateSecret(key syncer.Key) bool {
 	secret := m.readSecret(key)
 	for _, use := range m.secrets[key] {
 		copied, err := use.convert(secret)
 		if err != nil || use.name == "" {
+			return false
+		}
+		if copied.Spec.Passwords != "" { // The Routes have the Secret's version.
 			return false
 		}
 		if m.keptCopies && !routing.SameCopy(copied, m.certificates[use.name]) {

@@ -45,6 +45,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		return nil
 	}
 
+	p.CredentialsVersion = secret.ResourceVersion
 	desired := &v1alpha1.RouteCertificate{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:        p.Credentials,

@@ -52,7 +52,7 @@ spec:
       idleTimeout: 1m0s
       maxBodyBytes: 1024
       deniedSourceRanges: [192.0.2.0/25]
-      basicAuth: {realm: shop, credentials: users}
+      basicAuth: {realm: shop, credentials: users, credentialsVersion: "7"}
       externalAuth:
         style: Forward
         backend: web
