@@ -175,12 +175,25 @@ func targetSummary(req *Request) string {
 // degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
 // The reason is empty if there is no problem.
 func degraded(req *Request, b Status) (reason, message string) {
+	reason, message = worstProblem(req, b)
+
+	// Controllers act on the other reasons, but none may hide that an access rule is not in force.
+	skipped := slices.IndexFunc(b.Ignored, isSkippedProxy)
+	if skipped >= 0 && reason != v1alpha1.ReasonLeaseExpired {
+		message = strings.TrimSuffix(message, ".") + "; " + b.Ignored[skipped].Message
+	}
+	return reason, message
+}
+
+func isSkippedProxy(p proxystate.Problem) bool { return p.Reason == v1alpha1.ReasonLeaseExpired }
+
+func worstProblem(req *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
 	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
 	passive := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonConnectionsFailing })
 	failingPods := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == clusterv1.ReasonBackendFailing })
 	unreachable := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) })
-	skipped := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return p.Reason == v1alpha1.ReasonLeaseExpired })
+	skipped := slices.IndexFunc(b.Ignored, isSkippedProxy)
 	switch failure := trafficFailure(req, b); {
 	case unreachable >= 0 && !translate.ForService(req.LoadBalancer): // Nothing may hide this before a Cluster gets its endpoint.
 		p := b.Ignored[unreachable]

@@ -4,8 +4,12 @@ import (
 	"slices"
 	"sync"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -22,6 +26,8 @@ type Version struct {
 	Need proxystate.Vector
 	// Announce is "" if proxies do not announce the object's addresses.
 	Announce lb.AnnounceMode
+	// HasWarning is true if the object's status has the warning, which an earlier manager may have written.
+	HasWarning bool
 }
 
 type skippedChange struct {
@@ -29,17 +35,26 @@ type skippedChange struct {
 	// lacking names the proxies that were unreachable and have not applied the change since. exposed names
 	// those among them that may have traffic.
 	lacking, exposed []string
+	// isUndecided is true if a proxy lacks the change, and a new manager does not know yet whether it is reachable.
+	isUndecided bool
 }
+
+func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.isUndecided }
 
 // update reports whether exposed has changed.
 func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	var lacking, exposed []string
+	c.isUndecided = false
 	for _, p := range proxies {
-		wasSkipped := !p.Live || slices.Contains(c.lacking, p.Name)
 		// A proxy that has never registered has no configuration.
-		if !wasSkipped || p.OutOfService || p.InstanceID == "" || p.Applied.Reaches(c.Need) {
+		if p.OutOfService || p.InstanceID == "" || p.Applied.Reaches(c.Need) {
 			continue
 		}
+		if wasSkipped := !p.Live || slices.Contains(c.lacking, p.Name) || p.Unverified() && c.HasWarning; !wasSkipped {
+			c.isUndecided = c.isUndecided || p.Unverified()
+			continue
+		}
+
 		lacking = append(lacking, p.Name)
 		if p.MayHaveTraffic(c.Announce, proxies) {
 			exposed = append(exposed, p.Name)
@@ -62,7 +77,7 @@ func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []pr
 	c.Version = v
 	c.update(t.Pool(v.Pool))
 
-	if len(c.lacking) == 0 {
+	if c.isSettled() {
 		delete(s.objects, key)
 		return nil
 	}
@@ -84,7 +99,7 @@ func (s *Skipped) Changed(t *Tracker, change Change) (keys []types.NamespacedNam
 		if _, isAffected := change.Pools[c.Pool]; isAffected && c.update(t.Pool(c.Pool)) {
 			keys = append(keys, key)
 		}
-		if len(c.lacking) == 0 {
+		if c.isSettled() {
 			delete(s.objects, key)
 		}
 	}
@@ -96,4 +111,10 @@ func (s *Skipped) Forget(key types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.objects, key)
+}
+
+// HasWarning reports whether conditions have the warning of Skipped.
+func HasWarning(conditions []metav1.Condition) bool {
+	degraded := meta.FindStatusCondition(conditions, clusterv1.ConditionDegraded)
+	return degraded != nil && degraded.Reason == v1alpha1.ReasonLeaseExpired
 }

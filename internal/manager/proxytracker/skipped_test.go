@@ -8,7 +8,7 @@ import (
 )
 
 func TestSkippedProxyIsExposedUntilItAppliesTheChange(t *testing.T) {
-	p := &proxystate.Proxy{Name: "edge-1", InstanceID: "a", Live: true, Applied: proxystate.Vector{proxystate.Routes: "5"}}
+	p := &proxystate.Proxy{Name: "edge-1", InstanceID: "a", Live: true, Renewed: true, Applied: proxystate.Vector{proxystate.Routes: "5"}}
 	change := &skippedChange{Version: Version{Need: proxystate.Vector{proxystate.Routes: "7"}}}
 
 	for _, step := range []struct {
@@ -28,6 +28,18 @@ func TestSkippedProxyIsExposedUntilItAppliesTheChange(t *testing.T) {
 		change.update([]*proxystate.Proxy{p})
 		if got := slices.Contains(change.exposed, p.Name); got != step.exposed {
 			t.Errorf("%s: got exposed = %t, want %t", step.name, got, step.exposed)
+		}
+	}
+}
+
+// A new manager counts an old Lease as live until it has watched it for its whole duration.
+func TestSkippedProxySurvivesManagerRestart(t *testing.T) {
+	for _, hasWarning := range []bool{false, true} {
+		p := &proxystate.Proxy{Name: "edge-1", InstanceID: "a", Live: true, Applied: proxystate.Vector{proxystate.Routes: "5"}}
+		change := &skippedChange{Version: Version{Need: proxystate.Vector{proxystate.Routes: "7"}, HasWarning: hasWarning}}
+		change.update([]*proxystate.Proxy{p})
+		if isExposed := len(change.exposed) > 0; isExposed != hasWarning || change.isSettled() {
+			t.Errorf("with HasWarning = %t: got %+v, want the warning unchanged and the object tracked", hasWarning, change)
 		}
 	}
 }

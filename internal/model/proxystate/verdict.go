@@ -31,7 +31,11 @@ func (p *Proxy) Verdict() verdict.Verdict {
 // IsOutdone reports whether one of the peers serves an external address so much better that it should get the traffic.
 func (p *Proxy) IsOutdone(a netip.Addr, peers []*Proxy) bool {
 	return slices.ContainsFunc(peers, func(peer *Proxy) bool {
-		return peer.Serving() && p.Impaired[a].IsWorseThan(peer.Impaired[a].Faults)
+		theirs, isListed := peer.Impaired[a]
+		if !isListed && !p.Impaired[a].OfHost && len(peer.Impaired) >= v1alpha1.MaxImpairedAddresses {
+			return false // The peer's full list may omit the same fault.
+		}
+		return peer.Serving() && p.Impaired[a].IsWorseThan(theirs.Faults)
 	})
 }
 

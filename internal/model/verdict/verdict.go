@@ -106,6 +106,9 @@ func ToStatus(findings map[netip.Addr]Finding, include func(netip.Addr) bool) []
 		}
 	}
 	slices.SortFunc(addresses, netip.Addr.Compare)
+	// One tenant's failing targets must not push the faults of the host out of a full list.
+	ofHost := slices.DeleteFunc(slices.Clone(addresses), func(a netip.Addr) bool { return !findings[a].OfHost })
+	addresses = append(ofHost, slices.DeleteFunc(addresses, func(a netip.Addr) bool { return findings[a].OfHost })...)
 
 	var list []v1alpha1.ImpairedAddress
 	for i, a := range addresses[:min(len(addresses), v1alpha1.MaxImpairedAddresses)] {

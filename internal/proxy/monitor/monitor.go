@@ -474,5 +474,5 @@ func pathFix(f dataplane.PathFault) string {
 	if f != dataplane.ForwardDropped {
 		return ""
 	}
-	return ` (ForwardingBlocked); accept packets with "ct status dnat" there, or with ufw, run "ufw default allow routed"`
+	return ` (ForwardingBlocked); accept the conntrack mark 0x1b000000/0xff000000 there; for ufw, see the guide "Run proxies"`
 }

@@ -207,12 +207,11 @@ func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
 		Pool:     f.pool,
 		Need:     proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer)},
 		Announce: translate.AnnounceMode(f.Class),
+
+		HasWarning: proxytracker.HasWarning(f.LoadBalancer.Status.Conditions),
 	}
 	for _, e := range f.allocation.Entries {
-		if e.IsHostPort() {
-			return nil // The status omits the host of an unreachable proxy.
-		}
-		if e.External != nil {
+		if e.IsHostPort() || e.External != nil { // Clients can remember a host that the status omits.
 			version.Announce = ""
 		}
 	}

@@ -237,18 +237,17 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 func (r *Reconciler) skippedProxies(ctx context.Context, in *inputs) ([]proxystate.Problem, error) {
 	version := proxytracker.Version{
 		Pool:     in.class.Spec.Proxy.Pool,
-		Need:     proxystate.Vector{proxystate.Routes: r.versions.Of(in.route)},
+		Need:     proxystate.Vector{proxystate.Routes: r.versions.Of(in.route), proxystate.Classes: r.versions.Of(in.class)},
 		Announce: translate.AnnounceMode(in.class),
+
+		HasWarning: proxytracker.HasWarning(in.route.Status.Conditions),
 	}
 	for _, a := range in.parent.Status.Addresses {
 		pool, err := get[v1alpha1.AddressPool](ctx, r.client, types.NamespacedName{Name: a.Pool})
 		if err != nil {
 			return nil, err
 		}
-		if pool != nil && pool.Spec.ProxyHosts != nil {
-			return nil, nil // The status omits the host of an unreachable proxy.
-		}
-		if pool != nil && pool.Spec.ExternalLoadBalancer != nil {
+		if pool != nil && (pool.Spec.ProxyHosts != nil || pool.Spec.ExternalLoadBalancer != nil) {
 			version.Announce = ""
 		}
 	}
