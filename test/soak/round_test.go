@@ -242,31 +242,42 @@ func (w *world) status() (problems string, healthy bool) {
 	return fmt.Sprint(overview.Problems), overview.Healthy
 }
 
-// awaitRecovery lifts the restrictions, and waits until all clients succeed and status names nobody.
+// awaitRecovery waits for the round's changes, lifts the restrictions, and waits until all clients succeed and
+// status names nobody.
 func (w *world) awaitRecovery() bool {
-	w.setRestricted(false)
-	var last error
-	isApplied := false
-	for start := time.Now(); time.Since(start) < recoveryTime; time.Sleep(time.Second) {
-		w.must(w.restartProcesses())
-		if !isApplied {
-			last = errors.Join(w.applyRestrictions(), w.applyChurn(corev1.ConditionTrue))
-			isApplied = last == nil
-			continue
-		}
-		if last = w.checkRecovered(); last == nil {
-			w.note("recovered")
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.faults = nil
-			w.excused = nil // The next round must not inherit an excuse.
-			return true
-		}
-		time.Sleep(time.Second)
+	steps := []func() error{
+		w.applyRestrictions,
+		func() error {
+			if !w.restrictionsAreReported() {
+				return errors.New("the last change is not reported as applied")
+			}
+			w.setRestricted(false)
+			return nil
+		},
+		func() error { return errors.Join(w.applyRestrictions(), w.applyChurn(corev1.ConditionTrue)) },
+		w.checkRecovered,
 	}
 
-	w.violate(Available, "the fleet", fmt.Sprint("it has not recovered: ", last))
-	return false
+	deadline := time.Now().Add(recoveryTime)
+	for len(steps) > 0 {
+		w.must(w.restartProcesses())
+		switch err := steps[0](); {
+		case err == nil:
+			steps = steps[1:]
+		case time.Now().After(deadline):
+			w.violate(Available, "the fleet", fmt.Sprint("it has not recovered: ", err))
+			return false
+		default:
+			time.Sleep(time.Second)
+		}
+	}
+
+	w.note("recovered")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.faults = nil
+	w.excused = nil // The next round must not inherit an excuse.
+	return true
 }
 
 func (w *world) checkRecovered() error {

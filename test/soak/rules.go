@@ -39,7 +39,10 @@ func failoverTimes() []failoverTime {
 		}},
 		{"A proxy loses the hub", 0, 0, func(f Fault) bool { return f.separates(Proxy, Hub) }},
 		{"Proxies lose each other", 5 * s, 5 * s, func(f Fault) bool { return f.separates(Proxy, Proxy) }},
-		{"A connector fails", 5 * s, 5 * s, func(f Fault) bool { return f.Party.Kind == Connector }},
+		{"A connector loses the Pods; HTTP reuses its connections for some time", 30 * s, 30 * s, func(f Fault) bool {
+			return f.separates(Connector, Cluster)
+		}},
+		{"A connector fails otherwise", 5 * s, 5 * s, func(f Fault) bool { return f.Party.Kind == Connector }},
 		{"A proxy's host fails, or loses its router", 5 * s, 5 * s, func(f Fault) bool {
 			return f.Action == PowerOff || f.separates(Proxy, Clients)
 		}},
@@ -72,7 +75,18 @@ func exceptions() []exception {
 			return slices.ContainsFunc(faults, func(f Fault) bool { return matches(t, f) })
 		}
 	}
+	needsSecondTenant := func(Topology, []Fault) bool { return false }
 	return []exception{{
+		situation: "One proxy loses one of several tenants that share an address",
+		effect:    "The address stays, so that no tenant can move it for the others; `status` names the proxy, which you can drain",
+		waives:    []Rule{Available},
+		applies:   needsSecondTenant,
+	}, {
+		situation: "A tenant's connectors reach only the entry address, and lose its owner while another tenant does not",
+		effect:    "That tenant is down on all proxies; drain the owner, or allow UDP port 7981 to each proxy",
+		waives:    []Rule{Available},
+		applies:   needsSecondTenant,
+	}, {
 		situation: "With ARP or NDP, one proxy loses the router while its peers still hear it",
 		effect:    "Clients behind the router fail on its addresses; drain it, or use BGP with BFD",
 		waives:    []Rule{Available, Named},

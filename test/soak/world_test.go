@@ -91,6 +91,8 @@ func startWorld(t *testing.T, topology Topology) *world {
 	}
 	w.must(w.Apply(ctx, w.scarceClass()))
 
+	// The tenant joins proxies that already serve its neighbor.
+	w.must(w.Apply(ctx, lan.LoadBalancer("other", "className: "+w.class()+", "+w.family())))
 	var err error
 	w.site, err = w.AddSiteWith(ctx, lan.SiteOptions{
 		Name:       tenant,
@@ -204,7 +206,6 @@ func (w *world) createObjects(ctx context.Context) {
 	}
 
 	w.must(w.site.Apply(ctx, manifests))
-	w.must(w.Apply(ctx, lan.LoadBalancer("other", "className: "+w.class()+", "+w.family())))
 }
 
 // note adds to the timeline.

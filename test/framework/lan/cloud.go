@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -26,7 +27,8 @@ const cloudObjects = `
 	`ranges: [198.19.0.1-198.19.0.50, "fd19::1-fd19::50"], externalLoadBalancer: ` + CloudSettings + `}}
 {kind: LoadBalancerClass, metadata: {name: cloud}, spec: {proxy: {pool: edge}, addressPools: [cloud]}}`
 
-// cloudKeyAccess is needed because the manager takes a proxy with a Node for a Pod, which has another identity.
+// cloudKeyAccess is needed because the manager takes a proxy with a Node for a Pod.
+// It would give the keys to another identity.
 const cloudKeyAccess = `
 {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: cloud-keys}, ` +
 	`roleRef: {kind: ClusterRole, name: fairlead-proxy-keys}, subjects: [{kind: Group, name: "` + v1alpha1.ProxyGroup + `"}]}`
@@ -56,8 +58,10 @@ func (l *Lab) startCloud(ctx context.Context) error {
 		if err := l.startKubeProxy(ctx, l.Hub, testkit.KubeProxy{Node: p.Name(), Host: p.Host}); err != nil {
 			return err
 		}
-		const onNode = `{kind: Proxy, metadata: {name: %[1]s, annotations: {%[2]s: %[1]s}}}`
-		if err := l.Apply(ctx, fmt.Sprintf(onNode, p.Name(), v1alpha1.AnnotationNode)); err != nil {
+		// A later Apply, such as that of Drain, would remove an applied annotation.
+		onNode := fmt.Appendf(nil, `{"metadata": {"annotations": {%q: %q}}}`, v1alpha1.AnnotationNode, p.Name())
+		proxy := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: p.Name()}}
+		if err := l.API.Patch(ctx, proxy, client.RawPatch(types.MergePatchType, onNode)); err != nil {
 			return err
 		}
 	}
