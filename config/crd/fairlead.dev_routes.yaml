@@ -77,10 +77,6 @@ spec:
                           10m, such as 5s
                         rule: duration(self) >= duration('10ms') && duration(self)
                           <= duration('10m')
-                    disableProbes:
-                      description: disableProbes stops the proxies' test connections
-                        to port. Health checks of other ports continue.
-                      type: boolean
                     ipFamily:
                       description: ipFamily selects the targets' addresses. Defaults
                         to IPv4.
@@ -128,6 +124,10 @@ spec:
                       maxLength: 253
                       pattern: ^[a-z0-9.-]+$
                       type: string
+                    skipProbes:
+                      description: skipProbes stops the proxies' test connections
+                        to port. Health checks of other ports continue.
+                      type: boolean
                     tls:
                       description: BackendTLS encrypts the connections to a backend
                         and verifies its certificate.

@@ -604,9 +604,9 @@ type RouteBackend struct {
 	// reuse it for at most two seconds. Each proxy uses six of the targets.
 	// +optional
 	NodePort bool `json:"nodePort,omitempty"`
-	// disableProbes stops the proxies' test connections to port. Health checks of other ports continue.
+	// skipProbes stops the proxies' test connections to port. Health checks of other ports continue.
 	// +optional
-	DisableProbes bool `json:"disableProbes,omitempty"`
+	SkipProbes bool `json:"skipProbes,omitempty"`
 	// connectTimeout limits the time to connect to a target. Defaults to 5s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10ms') && duration(self) <= duration('10m')",message="connectTimeout must be a duration between 10ms and 10m, such as 5s"

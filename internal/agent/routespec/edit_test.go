@@ -196,7 +196,7 @@ func harmlessFields() (paths []string) {
 	share := []string{"Weight", "Priority", "RequestHeaders", "ResponseHeaders"}
 	for parent, names := range map[string][]string{
 		"":                          {"Precedence", "UnlistedHosts"},
-		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout"},
+		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout", "SkipProbes"},
 		"VirtualHosts.":             {"Owner", "Certificate", "CertificateIsFallback", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
 		"VirtualHosts.Passthrough.": share,
 		"VirtualHosts.Rules.Split.": share,
@@ -205,6 +205,7 @@ func harmlessFields() (paths []string) {
 			"Percent", "Affinity", "Retry", "Mirrors", "MirrorHostname", "ErrorPages", "RequestHeaders", "ResponseHeaders",
 			"ResponseRewrites", "RedirectToHTTPS", "RewritePath", "RewritePrefix", "RewriteHostname", "Timeout", "IdleTimeout",
 			"MaxBodyBytes", "ClientLimits", "CORS", "Compression", "ToMain",
+			"BasicAuth.CredentialsVersion", // The passwords take effect without the Route.
 		},
 	} {
 		for _, name := range names {

@@ -89,7 +89,7 @@ func (t *Targets) problemf(reason, format string, args ...any) {
 func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Targets, err error) {
 	s := request.Service
 	targets.Backend.Protocol = protocolOf(request.Port)
-	targets.Backend.DisableProbes = translate.ProbesDisabled(s)
+	targets.Backend.SkipProbes = translate.ProbesDisabled(s)
 	if len(s.Spec.IPFamilies) > 0 {
 		targets.Backend.IPFamily = clusterv1.IPFamily(s.Spec.IPFamilies[0])
 	}

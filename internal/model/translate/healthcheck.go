@@ -102,9 +102,9 @@ func ProbesDisabled(o metav1.Object) bool {
 	return o.GetAnnotations()[v1alpha1.AnnotationProbes] == "false"
 }
 
-// disableProbes ends the test connections to a pool's port, including those of an inherited TCP check. Checks of
+// skipProbes ends the test connections to a pool's port, including those of an inherited TCP check. Checks of
 // other ports, such as kube-proxy's, do not reach the application.
-func disableProbes(p *lb.Pool, own *clusterv1.HealthCheck) {
+func skipProbes(p *lb.Pool, own *clusterv1.HealthCheck) {
 	p.NoProbes = true
 	if own == nil && p.Check.Kind == lb.CheckTCP && p.Check.Port == p.Port {
 		p.Check = lb.Check{Kind: lb.CheckNone}

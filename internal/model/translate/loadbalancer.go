@@ -217,7 +217,7 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	out.Check = forTenant(out.Check, l.Namespace)
 	if ProbesDisabled(l) {
-		disableProbes(out, validOrNil(l.Spec.HealthCheck))
+		skipProbes(out, validOrNil(l.Spec.HealthCheck))
 	}
 	if out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)

@@ -156,8 +156,8 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 			Check:        forTenant(check, n.name),
 			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaults.DrainTimeout), maxDrainTimeout(n.tenant)),
 		}
-		if backend.DisableProbes {
-			disableProbes(pool, nil)
+		if backend.SkipProbes {
+			skipProbes(pool, nil)
 		}
 		r.pools = append(r.pools, pool)
 	}

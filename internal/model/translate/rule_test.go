@@ -142,6 +142,8 @@ func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 	ignored = slices.DeleteFunc(ignored, func(path string) bool {
 		return path == "Passthrough.Priority" || strings.HasPrefix(path, "Passthrough.") && strings.Contains(path, "Headers.")
 	})
+	// The version only gives the Route a new generation. The proxies load the passwords separately.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool { return path == "Rules.BasicAuth.CredentialsVersion" })
 	if len(ignored) > 0 {
 		t.Errorf("these fields have no effect; convert them, and set them in validHosts: %q", ignored)
 	}

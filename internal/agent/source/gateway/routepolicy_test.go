@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"encoding/base64"
 	"reflect"
 	"slices"
 	"testing"
@@ -149,7 +150,15 @@ func TestRoutePolicyFollowsItsSecret(t *testing.T) {
 		if len(copies) != 1 || copies[0].(*v1alpha1.RouteCertificate).Spec.Passwords != passwords {
 			s.Fatalf("got RouteCertificates %v, want one with the passwords", copies)
 		}
-		s.expectRules(v1alpha1.RouteRule{Backend: "shop/web:80", BasicAuth: &v1alpha1.BasicAuth{Realm: "Shop", Credentials: copies[0].GetName()}})
+		expectSecretsVersion := func() {
+			auth := &v1alpha1.BasicAuth{Realm: "Shop", Credentials: copies[0].GetName(), CredentialsVersion: secret.ResourceVersion}
+			s.expectRules(v1alpha1.RouteRule{Backend: "shop/web:80", BasicAuth: auth})
+		}
+		expectSecretsVersion()
+
+		// New passwords must change the Route, because proxies acknowledge nothing else.
+		s.patch(secret, "data: {auth: "+base64.StdEncoding.EncodeToString([]byte("ada:{PLAIN}other\n"))+"}")
+		expectSecretsVersion()
 
 		s.remove(secret)
 		s.expectRules(ruleThatFails())

@@ -82,7 +82,7 @@ spec:
         wildcardDepth: AnyLabels, answerAllPreflights: true}
   backends:
   - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s, serverName: a,
-    disableProbes: true, tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}
+    skipProbes: true, tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}
 status:
   observedGeneration: 1
   addresses: [192.0.2.1]
