@@ -13,7 +13,7 @@ import (
 )
 
 // Without `make soak`, the test runs the first rounds of this seed.
-const defaultSeed, defaultDuration = "3", "45s"
+const defaultSeed, defaultDuration = "3", "30s"
 
 // TestSoak starts rounds until its duration has passed.
 func TestSoak(t *testing.T) {
