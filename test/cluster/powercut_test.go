@@ -65,6 +65,7 @@ func TestPowerCut(t *testing.T) {
 
 // exposeAPIServer creates a load balancer for a cluster's API server, and returns a function that sends a request to it.
 func (h twoNodeHub) exposeAPIServer(c *cluster.Cluster) (request func() error) {
+	h.kubectl(`patch %s --type merge -p '{"spec": {"allowedConsumers": {"namespaceSelector": {}}}}'`, h.kubectl("get addresspools -o name"))
 	h.kubectl(`apply -f - <<END
 apiVersion: fairlead.dev/v1alpha1
 kind: TargetGroup
@@ -79,7 +80,7 @@ spec:
   selector: {matchLabels: {app: api}}
   ports: [{port: 6443}]
 END`, c.Nodes[0].IP())
-	h.kubectl("wait lb/api --for=condition=Ready --timeout=2m")
+	h.kubectl("wait lb/api --for=condition=Ready --timeout=1m")
 
 	address := h.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
 	return func() error {
