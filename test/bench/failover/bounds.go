@@ -23,9 +23,9 @@ var (
 
 // The longest reaction to the loss of the hub, of a tunnel's path and of Envoy, in seconds.
 var (
-	hubLostBounds     = report.AtMost(30, 25)
-	tunnelLostBounds  = report.AtMost(8, 8)
-	envoyKilledBounds = report.AtMost(5, 5)
+	hubLostBounds     = report.AtMost(30, 27) // 24.4
+	tunnelLostBounds  = report.AtMost(8, 7.5) // 6.0
+	envoyKilledBounds = report.AtMost(5, 2)   // 0.4
 )
 
 // The longest reaction to a fault that no health check sees, in seconds.
