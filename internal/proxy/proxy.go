@@ -106,7 +106,7 @@ type Options struct {
 	// HTTP is the layer 7 data plane. If it is nil, HTTP frontends are ignored.
 	HTTP    dataplane.HTTP
 	Checker Checker
-	// Monitor judges whether the proxy can serve its addresses. The Announcer must use the same one.
+	// Monitor determines whether the proxy can serve its addresses. The Announcer must use the same one.
 	Monitor *monitor.Monitor
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Resolver

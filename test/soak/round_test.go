@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// observeTime is how long the witnesses check a state before the test moves on.
+	// observeTime is how long the requesters check a state before the test moves on.
 	observeTime = 4 * time.Second
 	// applyTime is how long a round waits for a change that a fault may block.
 	applyTime = verdict.LeaseDuration + 5*time.Second
@@ -120,7 +120,7 @@ func (w *world) change(changes Changes) {
 func (w *world) setRestricted(restricted bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, x := range w.witnesses {
+	for _, x := range w.requesters {
 		if x.isGuarded && x.wantRestricted != restricted {
 			x.wantRestricted, x.reported, x.everReported = restricted, time.Time{}, time.Time{}
 			x.streak = 0
@@ -130,7 +130,7 @@ func (w *world) setRestricted(restricted bool) {
 
 func (w *world) applyRestrictions() error {
 	w.mu.Lock()
-	restricted := slices.ContainsFunc(w.witnesses, func(x *witness) bool { return x.wantRestricted })
+	restricted := slices.ContainsFunc(w.requesters, func(x *requester) bool { return x.wantRestricted })
 	w.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(w.t.Context(), apiTimeout)
@@ -160,7 +160,7 @@ func (w *world) applyChurn(podReady corev1.ConditionStatus) error {
 func (w *world) restrictionsAreReported() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !slices.ContainsFunc(w.witnesses, func(x *witness) bool { return x.isGuarded && x.everReported.IsZero() })
+	return !slices.ContainsFunc(w.requesters, func(x *requester) bool { return x.isGuarded && x.everReported.IsZero() })
 }
 
 // hold keeps the faults until each rule has had a chance to fail.
@@ -243,7 +243,7 @@ func (w *world) status() (problems string, healthy bool) {
 }
 
 // awaitRecovery waits for the round's changes, lifts the restrictions, and waits until all clients succeed and
-// status names nobody.
+// status reports no fault.
 func (w *world) awaitRecovery() bool {
 	steps := []func() error{
 		w.applyRestrictions,
@@ -283,7 +283,7 @@ func (w *world) awaitRecovery() bool {
 func (w *world) checkRecovered() error {
 	const successes = 4
 	w.mu.Lock()
-	waiting := slices.DeleteFunc(slices.Clone(w.witnesses), func(x *witness) bool {
+	waiting := slices.DeleteFunc(slices.Clone(w.requesters), func(x *requester) bool {
 		return x.isTemporary && x.owner != w.scarceOwner || !x.reported.IsZero() && x.streak >= successes
 	})
 	w.mu.Unlock()
@@ -300,7 +300,7 @@ func (w *world) checkRecovered() error {
 
 // checkDirect fails if the Service that is meant to test direct forwarding has fallen back to NAT.
 func (w *world) checkDirect() error {
-	i := slices.IndexFunc(w.witnesses, func(x *witness) bool { return x.isDirect })
+	i := slices.IndexFunc(w.requesters, func(x *requester) bool { return x.isDirect })
 	if i < 0 {
 		return nil
 	}
@@ -312,8 +312,8 @@ func (w *world) checkDirect() error {
 		return err
 	}
 	for _, l := range list.Items {
-		if w.witnesses[i].isFor(&l) && l.Spec.Forwarding != clusterv1.ForwardingDirect {
-			return fmt.Errorf("%s is not forwarded directly: %v", w.witnesses[i], l.Annotations)
+		if w.requesters[i].isFor(&l) && l.Spec.Forwarding != clusterv1.ForwardingDirect {
+			return fmt.Errorf("%s is not forwarded directly: %v", w.requesters[i], l.Annotations)
 		}
 	}
 	return nil

@@ -46,9 +46,9 @@ type world struct {
 	// baseline is the inventory before the first round.
 	baseline inventory
 
-	// mu guards the fields below, and those of the witnesses.
-	mu        sync.Mutex
-	witnesses []*witness
+	// mu guards the fields below, and those of the requesters.
+	mu         sync.Mutex
+	requesters []*requester
 	// excused lists the periods in which requests may fail.
 	excused []*period
 	// faults are those of the current round, from the first one until everything has recovered.
@@ -103,7 +103,7 @@ func startWorld(t *testing.T, topology Topology) *world {
 	w.must(err)
 
 	w.createObjects(ctx)
-	w.startWitnesses()
+	w.startRequesters()
 	if !w.awaitRecovery() {
 		t.FailNow()
 	}
@@ -187,7 +187,7 @@ func (w *world) createObjects(ctx context.Context) {
 	manifests := fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: users, namespace: default}, stringData: {auth: "%s:{SHA}%s"}}`+"\n",
 		user, base64.StdEncoding.EncodeToString(hash[:]))
 	manifests += w.service("web", "") + w.ingress("open", false) + w.ingress("private", true) + w.guardedObjects(false)
-	w.witnesses = []*witness{
+	w.requesters = []*requester{
 		{name: "web", owner: tenant, kind: tcpService},
 		{name: "web", owner: tenant, kind: udpService},
 		{name: "open", owner: tenant, kind: ingress},
@@ -198,11 +198,11 @@ func (w *world) createObjects(ctx context.Context) {
 		{name: "scarce", owner: neighbor, kind: tcpService, isTemporary: true},
 	}
 	for i := range guardedServices {
-		w.witnesses = append(w.witnesses, &witness{name: fmt.Sprint("guarded-", i), owner: tenant, kind: tcpService, isGuarded: true})
+		w.requesters = append(w.requesters, &requester{name: fmt.Sprint("guarded-", i), owner: tenant, kind: tcpService, isGuarded: true})
 	}
 	if w.topology.Direct {
 		manifests += w.service("local", "", "externalTrafficPolicy: Local")
-		w.witnesses = append(w.witnesses, &witness{name: "local", owner: tenant, kind: tcpService, isDirect: true})
+		w.requesters = append(w.requesters, &requester{name: "local", owner: tenant, kind: tcpService, isDirect: true})
 	}
 
 	w.must(w.site.Apply(ctx, manifests))
@@ -240,7 +240,7 @@ func (w *world) report() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var sent, failed, refused int
-	for _, x := range w.witnesses {
+	for _, x := range w.requesters {
 		sent, failed, refused = sent+x.sent, failed+x.failed, refused+x.refused
 	}
 	w.t.Logf("%d requests: %d failed, and restrictions that were reported as applied refused %d", sent, failed, refused)

@@ -112,7 +112,12 @@ func (h *ProxyHealth) addOutdone(v *proxystate.Proxy, pool []*proxystate.Proxy) 
 	if cause := v.Verdict().Addresses[addresses[0]].Cause; cause != "" {
 		message += ": " + cause
 	}
-	h.add(output.Stage{State: output.Broken, Reason: v1alpha1.ReasonAddressesYielded, Message: message, Fix: output.Fix(v1alpha1.ReasonAddressesYielded)})
+	h.add(output.Stage{
+		State:   output.Broken,
+		Reason:  v1alpha1.ReasonAddressesYielded,
+		Message: message,
+		Fix:     output.Fix(v1alpha1.ReasonAddressesYielded),
+	})
 	h.affectsAll = true
 }
 

@@ -5,7 +5,7 @@
 //	monitor.Monitor ─▶ Verdict ───┤
 //	                              └─▶ Proxy status ─▶ external load balancers, conditions, the CLI
 //
-// A proxy judges only itself. The readers compare the verdicts of a pool, and use the best proxies that there
+// A proxy assesses only itself. The readers compare the verdicts of a pool, and use the best proxies that there
 // are, so a fault that all proxies share moves no traffic. docs/concepts/health.md describes the mechanisms.
 package verdict
 

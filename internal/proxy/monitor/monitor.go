@@ -1,4 +1,4 @@
-// Package monitor judges whether a proxy can serve its addresses. It produces the proxy's verdict.Verdict, and
+// Package monitor determines whether a proxy can serve its addresses. It produces the proxy's verdict.Verdict, and
 // the problems of the LoadBalancers and Routes that the proxy has applied but does not fully serve.
 //
 //	the Lease, the data planes' updates, tunnels ─────────▶ Assess: the verdict

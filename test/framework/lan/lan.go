@@ -126,7 +126,8 @@ func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
 		}
 	}()
 	if l.Binary == "" {
-		if l.Binary, err = testkit.Build(ctx, "cmd/fairlead"); err != nil {
+		l.Binary, err = testkit.Build(ctx, "cmd/fairlead")
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -218,7 +219,8 @@ func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if l.ManagerLink, kubeconfig, err = l.link(l.Hub, kubeconfig, "manager"); err != nil {
+	l.ManagerLink, kubeconfig, err = l.link(l.Hub, kubeconfig, "manager")
+	if err != nil {
 		return err
 	}
 	if o.Cloud {
@@ -233,7 +235,8 @@ func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	}
 
 	args := append([]string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}, o.ManagerFlags...)
-	if l.Manager, err = l.Run(nil, "manager", l.Binary, args...); err != nil {
+	l.Manager, err = l.Run(nil, "manager", l.Binary, args...)
+	if err != nil {
 		return err
 	}
 	return l.Apply(ctx, objects)
@@ -278,7 +281,8 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 		return err
 	}
 	p.MAC = ifi.HardwareAddr.String()
-	if p.Hub, err = l.linkHost(p.Host, l.Hub); err != nil {
+	p.Hub, err = l.linkHost(p.Host, l.Hub)
+	if err != nil {
 		return err
 	}
 	if l.options.SmallDisks {

@@ -226,10 +226,12 @@ func (s *Site) startAgent(ctx context.Context) error {
 		return err
 	}
 
-	if s.HubLink, hubKubeconfig, err = s.lab.link(s.lab.Hub, hubKubeconfig, s.Name+"-agent"); err != nil {
+	s.HubLink, hubKubeconfig, err = s.lab.link(s.lab.Hub, hubKubeconfig, s.Name+"-agent")
+	if err != nil {
 		return err
 	}
-	if s.APILink, kubeconfig, err = s.lab.link(s.Plane, kubeconfig, s.Name+"-agent"); err != nil {
+	s.APILink, kubeconfig, err = s.lab.link(s.Plane, kubeconfig, s.Name+"-agent")
+	if err != nil {
 		return err
 	}
 

@@ -24,21 +24,21 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// requestInterval is the time between the requests of a witness, and between reads of the hub.
+// requestInterval is the time between the requests of a requester, and between reads of the hub.
 const requestInterval = 500 * time.Millisecond
 
-type witnessKind string
+type requesterKind string
 
 const (
-	tcpService witnessKind = "Service"
-	udpService witnessKind = "UDP of Service"
-	ingress    witnessKind = "Ingress"
+	tcpService requesterKind = "Service"
+	udpService requesterKind = "UDP of Service"
+	ingress    requesterKind = "Ingress"
 )
 
-// witness is a client of one Service or Ingress.
-type witness struct {
+// requester is a client of one Service or Ingress.
+type requester struct {
 	name, owner string
-	kind        witnessKind
+	kind        requesterKind
 	// A guarded object is restricted in some rounds, and a temporary one exists only in some.
 	isGuarded, isTemporary bool
 	logsIn, isDirect       bool
@@ -55,7 +55,7 @@ type witness struct {
 	streak int
 }
 
-func (x *witness) String() string { return fmt.Sprintf("%s %s/%s", x.kind, x.owner, x.name) }
+func (x *requester) String() string { return fmt.Sprintf("%s %s/%s", x.kind, x.owner, x.name) }
 
 // period is a time span. until is zero while it lasts.
 type period struct{ from, until time.Time }
@@ -64,7 +64,7 @@ func (p *period) overlaps(from, until time.Time) bool {
 	return !until.Before(p.from) && (p.until.IsZero() || !from.After(p.until))
 }
 
-func (w *world) startWitnesses() {
+func (w *world) startRequesters() {
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	w.t.Cleanup(func() {
@@ -81,7 +81,7 @@ func (w *world) startWitnesses() {
 
 	w.excuse(0) // The start ends like a round.
 	every(func() { w.readReports(ctx) })
-	for _, x := range w.witnesses {
+	for _, x := range w.requesters {
 		every(func() { running.Go(func() { w.sendRequest(ctx, x) }) })
 	}
 }
@@ -121,7 +121,7 @@ func isApplied(list []metav1.Condition, generation int64) bool {
 	return conditions.IsTrue(list, clusterv1.ConditionProgrammed, generation) && !hasWarning
 }
 
-func (x *witness) isFor(o client.Object) bool {
+func (x *requester) isFor(o client.Object) bool {
 	name := o.GetName()
 	if x.owner == tenant {
 		name = v1alpha1.OriginOf(o).Key().Name
@@ -129,7 +129,7 @@ func (x *witness) isFor(o client.Object) bool {
 	return o.GetNamespace() == x.owner && name == x.name && o.GetDeletionTimestamp() == nil
 }
 
-func (x *witness) findReport(loadBalancers []clusterv1.LoadBalancer, routes []v1alpha1.Route) (r report) {
+func (x *requester) findReport(loadBalancers []clusterv1.LoadBalancer, routes []v1alpha1.Route) (r report) {
 	for _, route := range routes {
 		if x.kind == ingress && x.isFor(&route) {
 			spec, _ := json.Marshal(route.Spec)
@@ -160,7 +160,7 @@ func (w *world) readReports(ctx context.Context) {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, x := range w.witnesses {
+	for _, x := range w.requesters {
 		r := x.findReport(loadBalancers.Items, routes.Items)
 		i := slices.IndexFunc(r.addresses, func(a string) bool { return strings.Contains(a, ":") == w.topology.IPv6 })
 		isWanted := !x.isGuarded || r.isRestricted == x.wantRestricted
@@ -181,7 +181,7 @@ func (w *world) readReports(ctx context.Context) {
 	}
 }
 
-func (w *world) sendRequest(ctx context.Context, x *witness) {
+func (w *world) sendRequest(ctx context.Context, x *requester) {
 	w.mu.Lock()
 	before := *x
 	w.mu.Unlock()
@@ -220,7 +220,7 @@ func (w *world) sendRequest(ctx context.Context, x *witness) {
 	}
 }
 
-func (w *world) recordFailureLocked(x *witness, began time.Time, err error) {
+func (w *world) recordFailureLocked(x *requester, began time.Time, err error) {
 	if x.streak > 0 {
 		w.noteLocked("%s fails, for a request of %s: %v", x, began.Format("15:04:05.0"), err)
 	}
@@ -234,7 +234,7 @@ func (w *world) recordFailureLocked(x *witness, began time.Time, err error) {
 }
 
 // request opens a new connection or flow from the client behind the router.
-func (w *world) request(ctx context.Context, x *witness) (traffic.Response, error) {
+func (w *world) request(ctx context.Context, x *requester) (traffic.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, traffic.Timeout)
 	defer cancel()
 	route := lan.From(w.Remote, traffic.Route{Address: netip.AddrPortFrom(x.address, 80)})
