@@ -132,7 +132,7 @@ long:
   packages: [test/integration]
   covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement]
 - name: gateway-versions
-  about: The agent with older Gateway API CRDs
+  about: The agent with older Gateway API CRDs, and with objects that it cannot decode
   needs: [kube]
   packages: [internal/agent]
   covers: [internal/agent/source/gateway, internal/kube/gatewayapi]

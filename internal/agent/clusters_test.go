@@ -43,7 +43,9 @@ const waitTimeout = 2 * time.Minute
 
 type plane struct {
 	*testkit.ControlPlane
-	api client.WithWatch
+	// apiServerBinary replaces the API server of the test kit, unless it is empty.
+	apiServerBinary string
+	api             client.WithWatch
 }
 
 // clusters holds a hub and a tenant cluster. Tests reuse them because they take seconds to start.
@@ -89,8 +91,9 @@ func run(m *testing.M) (code int, err error) {
 
 func (p *plane) start(ctx context.Context, name string, installers ...kubetest.Installer) (err error) {
 	p.ControlPlane, err = testkit.Start(ctx, testkit.Options{
-		Name:  name,
-		Audit: true,
+		Name:            name,
+		Audit:           true,
+		APIServerBinary: p.apiServerBinary,
 		// The tests' Nodes send no heartbeats, so the node lifecycle controller must not mark them NotReady.
 		ControllerFlags: []string{"--node-monitor-grace-period=24h"},
 		APIServerFlags:  []string{fmt.Sprintf("--service-node-port-range=30000-%d", 30000+nodePorts-1)},
@@ -162,7 +165,12 @@ func newTestEnv(t *testing.T) *testEnv {
 	t.Parallel()
 	pair := <-idleClusters
 	t.Cleanup(func() { idleClusters <- pair })
+	return newTestEnvIn(t, pair)
+}
 
+// newTestEnvIn is like newTestEnv, for clusters that the caller has reserved.
+func newTestEnvIn(t *testing.T, pair clusters) *testEnv {
+	t.Helper()
 	name := strings.ToLower(strings.ReplaceAll(t.Name(), "/", "-"))
 	if len(name) > 50 {
 		name = name[:50]

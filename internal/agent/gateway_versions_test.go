@@ -51,12 +51,16 @@ type releaseEnv struct {
 }
 
 func newReleaseEnv(t *testing.T, release, channel string) *releaseEnv {
-	w := &releaseEnv{testEnv: newIngressEnv(t)}
+	return withRelease(newIngressEnv(t), release, channel)
+}
+
+func withRelease(env *testEnv, release, channel string) *releaseEnv {
+	w := &releaseEnv{testEnv: env}
 	w.stop()
 	w.removeCRDs()
-	t.Cleanup(w.removeCRDs)
+	w.Cleanup(w.removeCRDs)
 	w.applyCRDs(release, channel)
-	w.agentTenant.Wrap(func(next http.RoundTripper) http.RoundTripper { return pruningDetector{t, next} })
+	w.agentTenant.Wrap(func(next http.RoundTripper) http.RoundTripper { return pruningDetector{w, next} })
 	w.start()
 
 	w.create("web")

@@ -51,12 +51,13 @@ func (w *testEnv) waitForGone(p plane, objects ...client.Object) {
 }
 
 // newIngressEnv returns a testEnv whose agent serves Ingresses with the class "web".
-func newIngressEnv(t *testing.T) *testEnv {
-	w, ctx := newTestEnv(t), t.Context()
+func newIngressEnv(t *testing.T) *testEnv { return withIngress(newTestEnv(t)) }
+
+func withIngress(w *testEnv) *testEnv {
 	w.stop()
-	w.must(rbac.InstallIngress(ctx, w.tenant.RESTConfig()))
+	w.must(rbac.InstallIngress(w.Context(), w.tenant.RESTConfig()))
 	// The other tests check that the agent works without these permissions.
-	t.Cleanup(func() {
+	w.Cleanup(func() {
 		w.must(w.tenant.api.Delete(context.Background(), &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-agent-ingress"}}))
 	})
 	w.createInHub(&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}})

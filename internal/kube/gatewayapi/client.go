@@ -78,7 +78,7 @@ func findKind(match func(kind) bool) kind {
 
 // WithConversion returns a copy of cfg whose clients can get, list, watch and update version v1 of a kind,
 // even if the API server has only an older one. Every request tries v1 first, so informers follow an
-// upgrade of the CRDs when they reconnect.
+// upgrade of the CRDs when they reconnect. Every object in a response fits its Go type; see UnreadableField.
 func WithConversion(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
 	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return &transport{next} })
@@ -92,12 +92,12 @@ func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resource := resourceOf(r.URL.Path)
-	if resource == "" || (r.Method != http.MethodGet && r.Method != http.MethodPut) {
+	k := findKind(func(k kind) bool { return k.resource == resource })
+	if k.name == "" || (r.Method != http.MethodGet && r.Method != http.MethodPut) {
 		return t.next.RoundTrip(r)
 	}
-	k := findKind(func(k kind) bool { return k.resource == resource })
 
-	needsConversion := k.name == kindGateway // Its fields have changed within v1.
+	outdated := k.name == kindGateway // Its fields have changed within v1.
 	response, err := t.next.RoundTrip(r)
 	for _, version := range k.older {
 		if err != nil || response.StatusCode != http.StatusNotFound {
@@ -105,12 +105,12 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		_, _ = io.Copy(io.Discard, response.Body) // Keep the connection.
 		_ = response.Body.Close()
-		needsConversion = true
+		outdated = true
 		response, err = t.sendAs(version, r)
 	}
 
-	if err == nil && needsConversion && response.StatusCode == http.StatusOK {
-		response.Body = &convertedBody{Closer: response.Body, source: newDecoder(response.Body)}
+	if err == nil && response.StatusCode == http.StatusOK {
+		response.Body = &convertedBody{Closer: response.Body, source: newDecoder(response.Body), kind: k, outdated: outdated}
 		response.ContentLength = -1
 		response.Header.Del("Content-Length")
 	}

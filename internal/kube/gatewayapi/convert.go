@@ -24,41 +24,96 @@ func newDecoder(r io.Reader) *json.Decoder {
 // convertedBody converts each JSON document of a response as soon as it is complete, as a watch requires.
 type convertedBody struct {
 	io.Closer
-	source  *json.Decoder
-	pending bytes.Buffer
+	source *json.Decoder
+	kind   kind
+	// outdated is true if the objects may have an older version or older fields.
+	outdated bool
+	pending  bytes.Buffer
 }
 
 func (b *convertedBody) Read(p []byte) (int, error) {
 	if b.pending.Len() == 0 {
-		var document object
+		var document json.RawMessage
 		if err := b.source.Decode(&document); err != nil {
 			return 0, err
 		}
-		Convert(document)
-		if err := json.NewEncoder(&b.pending).Encode(document); err != nil {
+		converted, err := b.convertDocument(document)
+		if err != nil {
 			return 0, err
 		}
+		b.pending.Write(converted)
+		b.pending.WriteByte('\n')
 	}
 	return b.pending.Read(p)
 }
 
-// Convert makes an object, a list or a watch event fit the Go types.
-func Convert(o map[string]any) {
-	if ofEvent, ok := o["object"].(object); ok {
-		o = ofEvent
+// convertDocument converts an object, a list or a watch event. It decodes one object at a time, because
+// a whole list would take many times its size in memory.
+func (b *convertedBody) convertDocument(document json.RawMessage) (json.RawMessage, error) {
+	var envelope struct {
+		// These are the fields of a watch event.
+		Type   string          `json:"type,omitempty"`
+		Object json.RawMessage `json:"object,omitempty"`
+
+		// These are the fields of a list.
+		APIVersion string            `json:"apiVersion,omitempty"`
+		Kind       string            `json:"kind,omitempty"`
+		Metadata   json.RawMessage   `json:"metadata,omitempty"`
+		Items      []json.RawMessage `json:"items,omitzero"`
 	}
+	err := json.Unmarshal(document, &envelope)
+	if err != nil {
+		return nil, err
+	}
+
+	switch {
+	case envelope.Object != nil:
+		envelope.Object, err = b.convertObject(envelope.Object)
+		if err != nil {
+			return nil, err
+		}
+	case envelope.Items != nil && inGroup(envelope.APIVersion):
+		envelope.APIVersion = currentAPIVersion
+		for i, item := range envelope.Items {
+			envelope.Items[i], err = b.convertObject(item)
+			if err != nil {
+				return nil, err
+			}
+		}
+	default:
+		return b.convertObject(document)
+	}
+	return json.Marshal(envelope)
+}
+
+func (b *convertedBody) convertObject(encoded json.RawMessage) (json.RawMessage, error) {
+	if !b.outdated && b.kind.decodes(encoded) {
+		return encoded, nil
+	}
+
+	var o object
+	if err := newDecoder(bytes.NewReader(encoded)).Decode(&o); err != nil {
+		return nil, err
+	}
+	Convert(o)
+	return json.Marshal(o)
+}
+
+func inGroup(apiVersion string) bool { return strings.HasPrefix(apiVersion, gwv1.GroupName+"/") }
+
+// Convert makes an object of Gateway API fit its Go type. See UnreadableField for what that can remove.
+func Convert(o map[string]any) {
 	apiVersion, _ := o["apiVersion"].(string)
-	if !strings.HasPrefix(apiVersion, gwv1.GroupName+"/") {
+	k := findKind(func(k kind) bool { return k.name == o["kind"] })
+	if !inGroup(apiVersion) || k.name == "" {
 		return // such as the Status that ends a watch
 	}
 
-	o["apiVersion"] = gwv1.GroupName + "/" + currentVersion
-	for _, item := range objectsIn(o["items"]) {
-		Convert(item)
-	}
-	if spec, ok := o["spec"].(object); ok && o["kind"] == kindGateway {
+	o["apiVersion"] = currentAPIVersion
+	if spec, ok := o["spec"].(object); ok && k.name == kindGateway {
 		convertGatewaySpec(spec)
 	}
+	k.makeReadable(o)
 }
 
 // convertGatewaySpec handles the experimental fields that Gateway API 1.4 has replaced. Nothing converts

@@ -1,14 +1,20 @@
 // Package gatewayapi hides the differences between the supported releases of Gateway API. Its clients
-// present every kind as version v1, and an Installation says what a cluster's CRDs allow.
+// present every kind as version v1, and an object that does not fit its Go type affects no other. An
+// Installation says what a cluster's CRDs allow.
 package gatewayapi
 
-import gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+import (
+	"reflect"
+
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
 
 const (
 	// oldestRelease is the oldest supported release. The newest is that of the Go types.
 	oldestRelease = "1.2"
 	// currentVersion is the API version of the Go types.
-	currentVersion = "v1"
+	currentVersion    = "v1"
+	currentAPIVersion = gwv1.GroupName + "/" + currentVersion
 
 	kindGateway   = "Gateway"
 	kindTLSPolicy = "BackendTLSPolicy"
@@ -16,6 +22,7 @@ const (
 
 type kind struct {
 	name, resource string
+	goType         reflect.Type
 	// core is true for the kinds whose CRDs determine the release. Others may be left from an earlier one.
 	core bool
 	// older holds the API versions that also fit the Go type, in order of preference.
@@ -26,16 +33,16 @@ func (k kind) crdName() string { return k.resource + "." + gwv1.GroupName }
 
 func kinds() []kind {
 	return []kind{
-		{name: kindGateway, resource: "gateways", core: true},
-		{name: "GatewayClass", resource: "gatewayclasses", core: true},
-		{name: "HTTPRoute", resource: "httproutes", core: true},
-		{name: "ListenerSet", resource: "listenersets"},
-		{name: "ReferenceGrant", resource: "referencegrants", older: []string{"v1beta1"}},
-		{name: kindTLSPolicy, resource: "backendtlspolicies", older: []string{"v1alpha3"}},
-		{name: "GRPCRoute", resource: "grpcroutes", older: []string{"v1alpha2"}},
+		{name: kindGateway, resource: "gateways", goType: reflect.TypeFor[gwv1.Gateway](), core: true},
+		{name: "GatewayClass", resource: "gatewayclasses", goType: reflect.TypeFor[gwv1.GatewayClass](), core: true},
+		{name: "HTTPRoute", resource: "httproutes", goType: reflect.TypeFor[gwv1.HTTPRoute](), core: true},
+		{name: "ListenerSet", resource: "listenersets", goType: reflect.TypeFor[gwv1.ListenerSet]()},
+		{name: "ReferenceGrant", resource: "referencegrants", goType: reflect.TypeFor[gwv1.ReferenceGrant](), older: []string{"v1beta1"}},
+		{name: kindTLSPolicy, resource: "backendtlspolicies", goType: reflect.TypeFor[gwv1.BackendTLSPolicy](), older: []string{"v1alpha3"}},
+		{name: "GRPCRoute", resource: "grpcroutes", goType: reflect.TypeFor[gwv1.GRPCRoute](), older: []string{"v1alpha2"}},
 		// Every TLSRoute is valid in v1alpha2, which has fewer rules than v1alpha3.
-		{name: "TLSRoute", resource: "tlsroutes", older: []string{"v1alpha2", "v1alpha3"}},
-		{name: "TCPRoute", resource: "tcproutes", older: []string{"v1alpha2"}},
-		{name: "UDPRoute", resource: "udproutes", older: []string{"v1alpha2"}},
+		{name: "TLSRoute", resource: "tlsroutes", goType: reflect.TypeFor[gwv1.TLSRoute](), older: []string{"v1alpha2", "v1alpha3"}},
+		{name: "TCPRoute", resource: "tcproutes", goType: reflect.TypeFor[gwv1.TCPRoute](), older: []string{"v1alpha2"}},
+		{name: "UDPRoute", resource: "udproutes", goType: reflect.TypeFor[gwv1.UDPRoute](), older: []string{"v1alpha2"}},
 	}
 }

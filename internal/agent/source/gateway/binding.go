@@ -58,6 +58,7 @@ func (b *binding) translate() {
 	if b.route.hasExtraRules {
 		b.rejected = problemf(gwv1.RouteReasonUnsupportedValue, "spec.rules has several entries; put all backendRefs into one rule")
 	}
+	b.rejected = firstProblem(b.route.unreadable, b.rejected)
 
 	listeners := b.listeners()
 	if !b.fitsInRoute(rules, listeners) {

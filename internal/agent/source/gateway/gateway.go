@@ -77,7 +77,7 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	} else {
 		g.rejected = m.configureWithoutClass(g)
 	}
-	g.rejected = firstProblem(unsupportedVersion(m.crds.Problems), g.rejected)
+	g.rejected = firstProblem(unsupportedVersion(m.crds.Problems), checkReadable(gwv1.GatewayReasonInvalid, kindGateway, o), g.rejected)
 	if g.rejected == nil && g.current == nil {
 		g.rejected = m.reserveLoadBalancer(g.hubName())
 	}
@@ -162,7 +162,7 @@ func (g *gateway) annotations(ofClass map[string]string) map[string]string {
 
 func checkGatewayClass(class *gwv1.GatewayClass) *diagnostic.Problem {
 	if class.Spec.ParametersRef == nil {
-		return nil
+		return checkReadable(gwv1.GatewayClassReasonInvalidParameters, kindClass, class)
 	}
 	return problemf(gwv1.GatewayClassReasonInvalidParameters,
 		"GatewayClass %s has spec.parametersRef, but Fairlead has no parameters; replace them with annotations and RoutePolicies", class.Name)
@@ -233,6 +233,7 @@ func (m *model) addListenerSet(o *gwv1.ListenerSet) {
 			"Gateway %s does not allow ListenerSets from this namespace; ask its owner to change spec.allowedListeners", keyOf(g))
 		return
 	}
+	set.rejected = checkReadable(gwv1.ListenerSetReasonInvalid, kindListenerSet, o)
 	for _, entry := range o.Spec.Listeners {
 		m.addListener(set, gwv1.Listener(entry))
 	}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -100,6 +101,9 @@ func firstError(errs ...error) error { return cmp.Or(errs...) }
 func (b *binding) actions(in gwv1.HTTPRouteRule) (v1alpha1.RouteRule, error) {
 	var rule v1alpha1.RouteRule
 	errs := []error{checkSupported(in)}
+	if b.route.unreadable != nil {
+		errs = append(errs, errors.New(b.route.unreadable.Message))
+	}
 	for _, filter := range in.Filters {
 		errs = append(errs, b.applyFilter(&rule, filter))
 	}

@@ -31,7 +31,7 @@ type model struct {
 	// configuration holds the objects of these kinds, except for the routes.
 	configuration map[reference]client.Object
 	classes       map[string]*gwv1.GatewayClass
-	// grants holds the ReferenceGrants of each namespace.
+	// grants holds the readable ReferenceGrants of each namespace.
 	grants map[string][]*gwv1.ReferenceGrant
 	// policies holds all BackendTLSPolicies, and servicePolicies those of each Service, oldest first.
 	policies        map[reference]*policy
@@ -89,7 +89,9 @@ func (m *model) build(installed installation, objects map[reference]client.Objec
 		m.kinds[kind.Name] = reflect.TypeOf(kind.object)
 	}
 	for _, grant := range objectsOf[*gwv1.ReferenceGrant](objects) {
-		m.grants[grant.Namespace] = append(m.grants[grant.Namespace], grant)
+		if checkGrantReadable(grant) == nil {
+			m.grants[grant.Namespace] = append(m.grants[grant.Namespace], grant)
+		}
 	}
 	for _, o := range objectsOf[*gwv1.BackendTLSPolicy](objects) {
 		m.addPolicy(o)

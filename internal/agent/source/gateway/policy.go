@@ -26,6 +26,7 @@ func (m *model) addPolicy(o *gwv1.BackendTLSPolicy) {
 		p.settings.SubjectAltNames = append(p.settings.SubjectAltNames, string(name.Hostname)+string(name.URI))
 	}
 	m.setPolicyCABundle(p)
+	p.rejected = firstProblem(checkReadable(gwv1.PolicyReasonInvalid, kindTLSPolicy, o), p.rejected)
 
 	m.policies[p.subject] = p
 	for _, ref := range o.Spec.TargetRefs {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -87,6 +88,9 @@ func decode(o *unstructured.Unstructured) (client.Object, error) {
 			gatewayapi.Convert(fields)
 			unstructured.RemoveNestedField(fields, "spec", "backendTLS") // Convert has copied it.
 			typed := kind.object.DeepCopyObject().(client.Object)
+			if field := gatewayapi.UnreadableField(&unstructured.Unstructured{Object: fields}); field != "" {
+				return typed, fmt.Errorf("the value of %s is out of range or has the wrong type", field)
+			}
 			return typed, runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(fields, typed, true)
 		}
 	}

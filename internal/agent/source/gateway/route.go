@@ -26,6 +26,8 @@ type route struct {
 	// has several rules, which the alpha versions allow without saying how to choose one.
 	backendRefs   []gwv1.BackendRef
 	hasExtraRules bool
+	// unreadable is set if the route lacks a field. It then matches its traffic, and refuses all of it.
+	unreadable *diagnostic.Problem
 
 	// attachments holds the result for each reference to one of Fairlead's parents.
 	attachments []attachment
@@ -101,6 +103,11 @@ func newRoute(o client.Object) *route {
 // addRoute also adds a route without parents of Fairlead, because its status may be stale.
 func (m *model) addRoute(r *route) {
 	r.precedence = routing.Precedence(r) + " " + r.kind
+	r.unreadable = checkReadable(gwv1.RouteReasonUnsupportedValue, r.kind, r)
+	if r.unreadable != nil {
+		r.backendRefs = nil
+	}
+
 	m.routes[r.subject()] = r
 	for _, ref := range r.parentRefs {
 		p := m.findParent(r, ref)

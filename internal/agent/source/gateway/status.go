@@ -40,6 +40,7 @@ func (p *pass) writeStatus(ctx context.Context) {
 		p.routeUpdates(),
 	)
 	inParallel(ctx, p, updates, (*pass).updateStatus)
+	p.reportUnreadableGrants()
 }
 
 // updateStatus writes the status of o, unless the cache lacks the agent's previous write. A conflict

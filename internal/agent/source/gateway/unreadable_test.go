@@ -1,0 +1,128 @@
+package gateway_test
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/translate"
+	v1 "k8s.io/api/core/v1"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
+)
+
+// unreadable is the patch by which package gatewayapi marks an object from which it has removed a field.
+const unreadable = `metadata: {annotations: {"unreadable field": spec.size}}`
+
+func (s *shop) expectForwarding(want bool) {
+	s.Helper()
+	route := s.servedRoute()
+	got := route != nil && len(s.loadBalancer().Spec.Ports) > 0 && !translate.ServesNothing(route.Spec.VirtualHosts)
+	if got != want {
+		s.Fatalf("got forwarding %t, want %t", got, want)
+	}
+}
+
+func TestUnreadableRouteRefusesItsRequests(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.expectForwarding(true)
+		s.patch(s.route, unreadable)
+
+		s.expectRoute("Accepted", "False/UnsupportedValue", "spec.size")
+		s.expectForwarding(false)
+		if len(s.servedRoute().Spec.VirtualHosts[0].Rules) == 0 {
+			s.Error("the route matches no requests, so another route could serve them")
+		}
+	})
+}
+
+func TestUnreadableTCPRouteGetsNoConnections(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {listeners: [{name: tcp, protocol: TCP, port: 5432}]}`)
+		route := &gwv1.TCPRoute{}
+		s.create(route, "db", `spec: {parentRefs: [{name: edge}], rules: [{`+webBackend+`}]}`)
+		served := s.loadBalancer().Spec.Ports
+		s.patch(route, unreadable)
+
+		s.refresh(route)
+		s.expectCondition(route.Status.Parents[0].Conditions, "Accepted", "False/UnsupportedValue", []string{"spec.size"})
+		if got := s.loadBalancer().Spec.Ports; reflect.DeepEqual(got, served) {
+			s.Errorf("got the unchanged ports %+v", got)
+		}
+	})
+}
+
+func TestUnreadableGatewayIsNotServed(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, unreadable)
+		s.expectGateway("Accepted", "False/Invalid", "spec.size")
+		s.expectForwarding(false)
+	})
+}
+
+func TestUnreadableGatewayClassIsNotServed(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.class, unreadable)
+		s.expectGateway("Accepted", "False/InvalidParameters", "spec.size", "GatewayClass fairlead")
+		s.expectForwarding(false)
+	})
+}
+
+func TestUnreadableListenerSetAffectsOnlyItself(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {allowedListeners: {namespaces: {from: Same}}}`)
+		set := &gwv1.ListenerSet{}
+		s.create(set, "more", `spec: {parentRef: {name: edge}, listeners: [{name: other, protocol: HTTP, port: 8080}]}`)
+		s.patch(set, unreadable)
+
+		s.refresh(set)
+		s.expectCondition(set.Status.Conditions, "Accepted", "False/Invalid", []string{"spec.size"})
+		s.expectForwarding(true)
+		if got := s.loadBalancer().Spec.Ports; len(got) != 1 {
+			s.Errorf("got the ports %+v, want only that of the Gateway", got)
+		}
+	})
+}
+
+func TestUnreadableBackendTLSPolicyClosesItsService(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		policy := &gwv1.BackendTLSPolicy{}
+		s.create(policy, "web", unreadable+"\n"+`spec: {targetRefs: [{group: "", kind: Service, name: web}]}`)
+
+		s.refresh(policy)
+		s.expectCondition(policy.Status.Ancestors[0].Conditions, "Accepted", "False/Invalid", []string{"spec.size"})
+		s.expectForwarding(false)
+	})
+}
+
+func TestUnreadableReferenceGrantAllowsNothing(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		service := &v1.Service{Spec: v1.ServiceSpec{Ports: []v1.ServicePort{{Port: 80, Protocol: v1.ProtocolTCP}}}}
+		service.Namespace, service.Name = "other", "web"
+		grant := &gwv1.ReferenceGrant{ObjectMeta: service.ObjectMeta, Spec: gwv1.ReferenceGrantSpec{
+			From: []gwv1.ReferenceGrantFrom{{Group: gwv1.GroupName, Kind: "HTTPRoute", Namespace: "shop"}},
+			To:   []gwv1.ReferenceGrantTo{{Kind: "Service"}},
+		}}
+		s.must(s.tenant.Create(s.Context(), service))
+		s.must(s.tenant.Create(s.Context(), grant))
+		s.patch(s.route, `spec: {rules: [{backendRefs: [{namespace: other, name: web, port: 80}]}]}`)
+		s.expectRoute("ResolvedRefs", "True/ResolvedRefs")
+
+		s.patch(grant, unreadable)
+		s.expectRoute("ResolvedRefs", "False/RefNotPermitted")
+		namesField := func(e syncer.Event) bool {
+			return e.About.Kind == "ReferenceGrant" && strings.Contains(e.Note, "spec.size")
+		}
+		if !slices.ContainsFunc(s.events, namesField) {
+			s.Errorf("got the events %+v, want one for the ReferenceGrant", s.events)
+		}
+	})
+}
