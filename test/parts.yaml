@@ -132,10 +132,10 @@ long:
   packages: [test/integration]
   covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement]
 - name: gateway-versions
-  about: The agent with older Gateway API CRDs, and with objects that it cannot decode
+  about: The agent with older Gateway API CRDs, undecodable objects and failing watches
   needs: [kube]
   packages: [internal/agent]
-  covers: [internal/agent/source/gateway, internal/kube/gatewayapi]
+  covers: [internal/agent/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
 - name: demo
   about: Large Services, noisy tenants and hosted control planes on the demo's clusters
   needs: [build, kube, nft, envoy]

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/version"
@@ -221,6 +222,9 @@ func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int
 	annotations := map[string]string{v1alpha1.AnnotationClusterUID: clusterUID, v1alpha1.AnnotationVersion: version.String()}
 	if epoch > 0 {
 		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(epoch, 10)
+	}
+	if kinds := c.watches.AnnotationValue(); kinds != "" {
+		annotations[watchhealth.Annotation] = kinds
 	}
 	now := metav1.NewMicroTime(time.Now().Truncate(time.Microsecond))
 	a := apply.Lease(v1alpha1.AgentLease, c.namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().

@@ -11,6 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/util/backoff"
@@ -36,6 +37,7 @@ type Registrar struct {
 	tenant, hub                     client.Client
 	namespace, tenantName, instance string
 	log                             *slog.Logger
+	watches                         *watchhealth.Monitor
 	waitReason                      atomic.Pointer[string]
 	// hubProber is shared by all of the agent's hub clients.
 	hubProber *apiretry.Prober
@@ -67,6 +69,7 @@ func NewRegistrar(o Options) (*Registrar, error) {
 		tenantName: o.TenantName,
 		instance:   o.Instance,
 		log:        o.Logger,
+		watches:    o.Watches,
 	}, nil
 }
 

@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/traffic"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
@@ -70,6 +71,8 @@ type Options struct {
 	TunnelKeyLifetime time.Duration
 	// NodePorts replaces the probes of node ports in tests.
 	NodePorts syncer.NodePorts
+	// Watches records the watches that fail, for the Lease. It may be nil.
+	Watches *watchhealth.Monitor
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
 	// TrafficMetricsObjects is the number of objects that get their own traffic metrics. Zero disables those.
@@ -80,6 +83,7 @@ type Options struct {
 func ManagerOptions(o Options, m manager.Options) manager.Options {
 	timeout := shutdownTimeout
 	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache(o.Ingress)
+	m.Cache.DefaultWatchErrorHandler = o.Watches.HandleError
 	if o.SetupMachines != nil {
 		m.MapperProvider = newManagementRESTMapper
 	}
@@ -109,6 +113,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	hubConfig := c.hubProber.WithReconnect(onReconnect(apiretry.WithRetryAfter(o.Hub), l.renewNow))
 	hub, err := cluster.New(hubConfig, func(c *cluster.Options) {
 		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, newRESTMapper, hubCache(o.HubNamespace), mgr.GetLogger()
+		c.Cache.DefaultWatchErrorHandler = o.Watches.HandleHubError
 	})
 	if err != nil {
 		return nil, fmt.Errorf("creating hub clients: %w", err)
@@ -122,6 +127,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	}
 	defaultsOptions := defaultsCache(o.HubNamespace)
 	defaultsOptions.Scheme, defaultsOptions.Mapper = o.Scheme, restMapper
+	defaultsOptions.DefaultWatchErrorHandler = o.Watches.HandleHubError
 	defaultsHub, err := cache.New(hubConfig, defaultsOptions)
 	if err != nil {
 		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
@@ -136,6 +142,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
 		KubeProxyPort: cmp.Or(o.KubeProxyPort, nodetargets.DefaultHealthPort),
+		Watches:       o.Watches,
 	}
 	env.NodePorts = o.NodePorts
 	if env.NodePorts == nil {

@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -158,6 +159,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		KubeProxyPort:         o.KubeProxyPort,
 		Tunnel:                o.Tunnel,
 		TunnelKeyLifetime:     o.TunnelKeyLifetime,
+		Watches:               watchhealth.NewMonitor(),
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -88,6 +89,8 @@ type Env struct {
 	NodeAddressType v1.NodeAddressType
 	// KubeProxyPort is the port of kube-proxy's health endpoint on the Nodes.
 	KubeProxyPort uint16
+	// Watches records the failures to start a watch. It may be nil.
+	Watches *watchhealth.Monitor
 	// Emit records an event in the tenant cluster without blocking.
 	Emit    func(Event)
 	Log     *slog.Logger

@@ -313,6 +313,8 @@ func reasonText(reason string) string {
 		return "Some proxies have not acknowledged the configuration yet; wait, or check the proxies that the message names."
 	case "WaitingForService":
 		return "The Service that implements this LoadBalancer in the hub is not ready yet; wait, or check that Service's events."
+	case "WatchFailing":
+		return "The Tenant's agent cannot list or watch the kinds in the message, so it misses their changes; find the error in the agent's logs, and check its RBAC permissions."
 	case "WriteFailed":
 		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
 	case "YieldedToPeer":

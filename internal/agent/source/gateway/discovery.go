@@ -108,6 +108,7 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 		err := s.refresh(ctx, c, &current)
 		if err != nil && ctx.Err() == nil {
 			s.Log.Warn("failed to check for Gateway API CRDs; retrying", "err", err)
+			s.Watches.RecordFailure(kindGateway)
 		}
 
 		interval := discoveryInterval

@@ -10,6 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -93,7 +95,10 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 		return s
 	}
 	conflict := hostnameConflictMessage(f.hostnames)
+	failingWatches := failingWatchesMessage(f)
 	switch over := targetQuotaMessage(f.tenant, f.usage); {
+	case failingWatches != "":
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, feedback.ReasonWatchFailing, failingWatches)
 	case conflict != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, v1alpha1.ReasonHostnameConflict, conflict)
 	case over != "":
@@ -162,6 +167,19 @@ func validUID(value string) string {
 		return ""
 	}
 	return value
+}
+
+// failingWatchesMessage returns a message if a connected agent reports watches that keep failing, and "" otherwise.
+func failingWatchesMessage(f statusInputs) string {
+	if f.lease == nil || f.leaseExpired {
+		return ""
+	}
+	kinds := watchhealth.FailingKinds(f.lease.Annotations)
+	if len(kinds) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("The agent cannot watch these kinds, so their changes have no effect: %s. "+
+		"Find the error in the agent's logs, and check its RBAC permissions.", diagnostic.List(kinds, 5))
 }
 
 // targetQuotaMessage returns a message if the Tenant exceeds its target quota, and "" otherwise.

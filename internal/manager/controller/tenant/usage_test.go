@@ -10,6 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -118,5 +120,22 @@ func TestLeaseAnnotationsAreValidated(t *testing.T) {
 		if s.ClusterUID != c.want || s.AgentVersion != c.agent || cond.Reason != c.reason || strings.ContainsAny(cond.Message, "$\x1b") || strings.Contains(cond.Message, ";reboot") || strings.Contains(cond.Message, long) {
 			t.Errorf("%s: %q, %q, %+v", name, s.ClusterUID, s.AgentVersion, cond)
 		}
+	}
+}
+
+func TestFailingWatchesDegradeTenant(t *testing.T) {
+	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web"}}
+	degradedWith := func(kinds string) *metav1.Condition {
+		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{watchhealth.Annotation: kinds}}}
+		tenant.Status = buildStatus(statusInputs{tenant: tenant, owned: true, lease: lease})
+		return meta.FindStatusCondition(tenant.Status.Conditions, clusterv1.ConditionDegraded)
+	}
+
+	got := degradedWith("HTTPRoute,$(reboot),Service")
+	if got == nil || got.Reason != feedback.ReasonWatchFailing || !strings.Contains(got.Message, ": HTTPRoute, Service.") {
+		t.Fatalf("got %+v, want a condition that names only the two kinds", got)
+	}
+	if got := degradedWith(""); got.Status != metav1.ConditionFalse {
+		t.Errorf("got %+v after the recovery, want a false condition", got)
 	}
 }
