@@ -131,6 +131,12 @@ long:
   needs: [build, kube]
   packages: [test/integration]
   covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement]
+- name: agent-neighbors
+  about: Namespaces that exhaust the resources of their agent
+  needs: [kube]
+  packages: [internal/agent]
+  tests: NoisyNeighbor
+  covers: [internal/agent/aliases, internal/agent/syncer]
 - name: gateway-versions
   about: The agent with older Gateway API CRDs, undecodable objects and failing watches
   needs: [kube]

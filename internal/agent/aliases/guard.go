@@ -79,11 +79,6 @@ func closeStale(ctx context.Context, cached client.Reader, live client.Client) e
 }
 
 func closeStaleIn(ctx context.Context, shard *v1.ConfigMap, cached client.Reader, live client.Client) error {
-	reserved, err := json.Marshal(entry{ReuseAfter: time.Now().Add(reuseDelay)})
-	if err != nil {
-		return err
-	}
-
 	changed := false
 	for index, e := range aliastable.Entries[entry]([]v1.ConfigMap{*shard}) {
 		if e.Owner.Pod == "" {
@@ -96,10 +91,16 @@ func closeStaleIn(ctx context.Context, shard *v1.ConfigMap, cached client.Reader
 		if err != nil {
 			return err
 		}
-		if !valid {
-			shard.Data[strconv.Itoa(index)] = string(reserved)
-			changed = true
+		if valid {
+			continue
 		}
+
+		encoded, err := json.Marshal(reserved(e.Owner.Namespace, time.Now()))
+		if err != nil {
+			return err
+		}
+		shard.Data[strconv.Itoa(index)] = string(encoded)
+		changed = true
 	}
 	if !changed {
 		return nil

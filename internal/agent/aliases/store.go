@@ -80,7 +80,7 @@ func (t *Table) restore(ctx context.Context, shards []v1.ConfigMap) error {
 	// If the ConfigMaps were lost, proxies still use aliases that must not lead to other Pods.
 	for index := range hub.indexes {
 		if t.entries[index] == nil {
-			t.reserve(index, time.Now())
+			t.reserve(index, "", time.Now())
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (t *Table) encode(selected func(name string) bool) (map[string]map[string]s
 		if !selected(name) {
 			continue
 		}
-		value, err := json.Marshal(e)
+		value, err := json.Marshal(e.stored())
 		if err != nil {
 			return nil, fmt.Errorf("encoding alias %d: %w", index, err)
 		}

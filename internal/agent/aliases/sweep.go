@@ -54,14 +54,19 @@ func (t *Table) sweep(ctx context.Context, hub hubState, now time.Time) error {
 		}
 		if !valid || (!inUse && len(e.Draining) == 0) {
 			delete(t.indexes, e.identity())
-			t.reserve(index, now)
+			t.reserve(index, e.Owner.Namespace, now)
 		}
+	}
+
+	if !t.refusedAt.IsZero() && now.Sub(t.refusedAt) >= refusalRetry {
+		t.refusedAt = time.Time{}
+		t.changed()
 	}
 	return t.flush(ctx)
 }
 
-func (t *Table) reserve(index int, now time.Time) {
-	t.entries[index] = &entry{ReuseAfter: now.Add(reuseDelay)}
+func (t *Table) reserve(index int, namespace string, now time.Time) {
+	t.entries[index] = reserved(namespace, now)
 	t.touch(index)
 }
 

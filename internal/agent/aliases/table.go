@@ -46,7 +46,7 @@ type identity struct {
 	owner   owner
 }
 
-// entry is the stored state of an alias. One that is only reserved has nothing but ReuseAfter.
+// entry is the stored state of an alias. One that is only reserved has nothing but ReuseAfter and its namespace.
 type entry struct {
 	tunnel.Target
 	Owner        owner         `json:"owner,omitzero"`
@@ -55,6 +55,22 @@ type entry struct {
 	Draining   map[string]time.Time `json:"draining,omitempty"`
 	ReuseAfter time.Time            `json:"reuseAfter,omitzero"`
 }
+
+// reserved returns the entry that replaces an alias of a namespace after its release.
+func reserved(namespace string, now time.Time) *entry {
+	return &entry{Owner: owner{Namespace: namespace}, ReuseAfter: now.Add(reuseDelay)}
+}
+
+// stored returns what the ConfigMap holds of e. Without their deadlines, drains start again after a restart.
+func (e *entry) stored() entry {
+	stored := *e
+	if len(e.Draining) > maxStoredDeadlines {
+		stored.Draining = nil
+	}
+	return stored
+}
+
+func (e *entry) portCount() int { return len(e.TCP) + len(e.UDP) }
 
 func (e *entry) identity() identity { return identity{e.Address, e.Owner} }
 
@@ -95,6 +111,8 @@ type Table struct {
 	published map[string]map[string]publication // by origin and set
 	dirty     sets.Set[string]                  // names of the ConfigMaps to write
 	readAt    time.Time
+	// refusedAt is when a target first found no room since sources last published again, or zero.
+	refusedAt time.Time
 }
 
 // NewTable returns a Table that writes to the tenant cluster with writer. It calls changed when all sources
@@ -128,6 +146,8 @@ func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.T
 	var targets []v1alpha1.Target
 	var problem *diagnostic.Problem
 	next := publication{ports: set.Ports, at: time.Now()}
+	ports := portsOf(set)
+	share := sync.OnceValue(func() *share { return t.shareOf(set.Namespace) }) // Most calls add nothing.
 	for _, target := range set.Targets {
 		id, err := t.identify(ctx, set.Namespace, target)
 		if err != nil {
@@ -139,12 +159,16 @@ func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.T
 			}
 			continue
 		}
-		index, found := t.allocate(id)
-		if !found {
-			problem = diagnostic.Problemf(feedback.ReasonEndpointNotAllowed, "the tunnel has no free alias for %s; publish fewer Pods", id.address)
+		index, refusal := t.open(id, ports, share)
+		if refusal != nil {
+			problem = refusal
+			t.refusedAt = cmp.Or(t.refusedAt, next.at)
 			continue
 		}
-		t.open(index, set)
+		if e := t.entries[index]; set.DrainTimeout > e.DrainTimeout {
+			e.DrainTimeout = set.DrainTimeout
+			t.touch(index)
+		}
 		next.targets = append(next.targets, id)
 
 		alias := tunneladdr.Alias(t.block, index)
@@ -208,40 +232,74 @@ func (t *Table) check(id identity) *diagnostic.Problem {
 		id.address, id.owner.Namespace, v1alpha1.SystemNamespace, NetworksConfigMap)
 }
 
-// allocate returns the index of a target. It cycles through the block, so that reuse comes as late as possible.
-func (t *Table) allocate(id identity) (index int, found bool) {
-	if index, found := t.indexes[id]; found {
-		return index, true
-	}
-	if len(t.entries) > tunneladdr.LastTargetIndex-tunneladdr.FirstTargetIndex {
-		return 0, false
-	}
-	for {
-		t.lastIndex = max(t.lastIndex%tunneladdr.LastTargetIndex+1, tunneladdr.FirstTargetIndex)
-		if t.entries[t.lastIndex] == nil {
-			break
+// portsOf returns the ports of a set that a tunnel can carry, each once.
+func portsOf(set syncer.TargetSet) tunnel.Target {
+	numbers := map[v1.Protocol]sets.Set[uint16]{v1.ProtocolTCP: {}, v1.ProtocolUDP: {}}
+	for _, port := range set.Ports {
+		if known, supported := numbers[cmp.Or(port.Protocol, v1.ProtocolTCP)]; supported && port.Number != 0 {
+			known.Insert(uint16(port.Number))
 		}
 	}
-	t.entries[t.lastIndex] = &entry{Target: tunnel.Target{Address: id.address}, Owner: id.owner}
-	t.indexes[id] = t.lastIndex
-	t.touch(t.lastIndex)
-	return t.lastIndex, true
+	return tunnel.Target{TCP: sets.List(numbers[v1.ProtocolTCP]), UDP: sets.List(numbers[v1.ProtocolUDP])}
 }
 
-// open adds the ports of a set to an alias.
-func (t *Table) open(index int, set syncer.TargetSet) {
-	e := t.entries[index]
-	if set.DrainTimeout > e.DrainTimeout {
-		e.DrainTimeout = set.DrainTimeout
-		t.touch(index)
+// missing returns the wanted ports that are not open.
+func missing(wanted, open []uint16) []uint16 {
+	return sets.List(sets.New(wanted...).Delete(open...))
+}
+
+// open adds ports to the alias of a target, which it allocates if necessary. It changes nothing if that
+// would exceed the share of the target's namespace.
+func (t *Table) open(id identity, ports tunnel.Target, share func() *share) (index int, refusal *diagnostic.Problem) {
+	index, exists := t.indexes[id]
+	e := &entry{Target: tunnel.Target{Address: id.address}, Owner: id.owner}
+	if exists {
+		e = t.entries[index]
 	}
-	for _, port := range set.Ports {
-		numbers := e.ports()[cmp.Or(port.Protocol, v1.ProtocolTCP)]
-		if numbers != nil && port.Number != 0 && !slices.Contains(*numbers, uint16(port.Number)) {
-			*numbers = append(*numbers, uint16(port.Number))
-			t.touch(index)
+	tcp, udp := missing(ports.TCP, e.TCP), missing(ports.UDP, e.UDP)
+
+	g := growth{ports: len(tcp) + len(udp)}
+	g.bytes = storedBytes(e.Owner, e.portCount()+g.ports)
+	switch {
+	case exists && g.ports == 0:
+		return index, nil
+	case exists:
+		g.bytes -= storedBytes(e.Owner, e.portCount())
+		refusal = cmp.Or(share().check(g), share().checkShard(index, g))
+	default:
+		g.aliases = 1
+		index, refusal = t.allocate(share(), g)
+	}
+	if refusal != nil {
+		return 0, refusal
+	}
+
+	share().take(index, g)
+	e.TCP = append(e.TCP, tcp...)
+	e.UDP = append(e.UDP, udp...)
+	t.entries[index] = e
+	t.indexes[id] = index
+	t.touch(index)
+	return index, nil
+}
+
+// allocate returns a free index whose ConfigMap has room for g. It cycles through the block, so that reuse
+// comes as late as possible.
+func (t *Table) allocate(s *share, g growth) (index int, refusal *diagnostic.Problem) {
+	if refusal := s.check(g); refusal != nil {
+		return 0, refusal
+	}
+	for range maxAliases {
+		t.lastIndex = max(t.lastIndex%tunneladdr.LastTargetIndex+1, tunneladdr.FirstTargetIndex)
+		if t.entries[t.lastIndex] != nil {
+			continue
+		}
+		refusal = s.checkShard(t.lastIndex, g)
+		if refusal == nil {
+			return t.lastIndex, nil
 		}
 	}
+	return 0, refusal
 }
 
 func (t *Table) touch(index int) { t.dirty.Insert(aliastable.ShardName(index)) }

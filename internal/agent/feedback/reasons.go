@@ -25,7 +25,8 @@ const (
 	ReasonNoReadyPods = "NoReadyPods"
 	// ReasonEndpointNotAllowed: an EndpointSlice or a named host has an address that is not a Pod of the Service's
 	// namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or
-	// spec.externalHostNamespaces, as the message says.
+	// spec.externalHostNamespaces, as the message says. With a tunnel, the namespace can also have used up its
+	// share of the aliases or ports.
 	ReasonEndpointNotAllowed = "EndpointNotAllowed"
 	// ReasonNodePortBypass: a backend of a restricted Ingress or route has a node port, which checks
 	// neither authentication nor source ranges; use a ClusterIP Service with Pod targets or a tunnel, or admit only

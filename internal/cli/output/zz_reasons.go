@@ -82,7 +82,7 @@ func reasonText(reason string) string {
 	case "EndpointMismatch":
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
 	case "EndpointNotAllowed":
-		return "An EndpointSlice or a named host has an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or spec.externalHostNamespaces, as the message says."
+		return "An EndpointSlice or a named host has an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or spec.externalHostNamespaces, as the message says. With a tunnel, the namespace can also have used up its share of the aliases or ports."
 	case "ExternalPortRefused":
 		return "The external load balancer in front of the proxies did not accept a port; fix the cause in the message, or use another class. The manager retries."
 	case "ExternallyManaged":
