@@ -109,6 +109,7 @@ linters:
             - fairlead.dev/fairlead/internal/util
             - fairlead.dev/fairlead/internal/model/lb
             - fairlead.dev/fairlead/internal/model/tunneladdr
+            - fairlead.dev/fairlead/internal/dataplane/fairshare
             - fairlead.dev/fairlead/internal/dataplane/netfilter
             - fairlead.dev/fairlead/internal/tunnel
           deny:

@@ -35,7 +35,8 @@ the agent or the hub is down. On SIGTERM, it moves new connections to the other 
 		"path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.PodName, "name", "", "name of this Pod, fairlead-connector-0 or fairlead-connector-1; required")
 	f.DurationVar(&o.DrainTimeout, "shutdown-timeout", time.Minute, "how long open connections can continue after SIGTERM")
-	f.Int64Var(&o.MemoryLimit, "memory-limit", 0, "the container's memory limit in bytes, for the garbage collector; above 512 MiB, the limits on connections grow with it (default: none)")
+	f.Int64Var(&o.MemoryLimit, "memory-limit", 0,
+		"the container's memory limit in bytes, for the garbage collector and the limits on connections (default: limits for 512 MiB)")
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	addMetricsFlags(c, &o.Metrics)
 	return c

@@ -71,6 +71,7 @@ func (o *ProxyOptions) newTunnels(checker *health.Checker, m *monitor.Monitor, r
 		},
 		Recheck:      checker.Recheck,
 		SetReachable: m.SetTunnels,
+		SetLimited:   m.SetConnectorLimits,
 		SetConnecting: func(tenants []lb.TenantID) {
 			m.SetConnecting(tenants)
 			if len(tenants) == 0 && o.Tunnel.settled != nil {

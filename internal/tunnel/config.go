@@ -61,6 +61,9 @@ type Target struct {
 	// TCP and UDP list the published ports.
 	TCP []uint16 `json:"tcp,omitempty"`
 	UDP []uint16 `json:"udp,omitempty"`
+	// Publisher is NAMESPACE/NAME for the first set of targets that had the alias. The targets of one
+	// publisher count together when a connector is full.
+	Publisher string `json:"publisher,omitempty"`
 }
 
 // Targets maps the index of each alias to its target.

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 const (
@@ -40,7 +41,9 @@ func storedBytes(o owner, ports int) int {
 		deadlineBytes = len(`"65535/TCP":"2006-01-02T15:04:05.999999999+07:00",`)
 	)
 	ownerBytes := len(o.Namespace) + len(o.Pod) + len(o.UID)
-	return fixedBytes + ownerBytes + ports*portBytes + min(ports, maxStoredDeadlines)*deadlineBytes
+	// The name of a set is a label value.
+	publisherBytes := len(`"publisher":"/",`) + len(o.Namespace) + validation.LabelValueMaxLength
+	return fixedBytes + ownerBytes + publisherBytes + ports*portBytes + min(ports, maxStoredDeadlines)*deadlineBytes
 }
 
 // use is how much of a resource one namespace holds, and how much all of them do.

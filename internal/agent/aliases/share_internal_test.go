@@ -134,6 +134,7 @@ func TestStoredBytesIsAnUpperBound(t *testing.T) {
 	e := entry{Owner: owner{"shop", "web", "uid"}, DrainTimeout: math.MaxInt64, Draining: map[string]time.Time{}}
 	e.Address = netip.MustParseAddr("fd00:1111:2222:3333:4444:5555:6666:7777")
 	e.UDP = []uint16{65535}
+	e.Publisher = "shop/" + strings.Repeat("x", 63)
 	for port := range uint16(2 * maxStoredDeadlines) {
 		e.TCP = append(e.TCP, 60000+port)
 		e.Draining[portKey(syncer.TargetPort{Number: 60000 + int32(port)})] = deadline

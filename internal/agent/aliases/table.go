@@ -169,6 +169,10 @@ func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.T
 			e.DrainTimeout = set.DrainTimeout
 			t.touch(index)
 		}
+		if e := t.entries[index]; e.Publisher == "" {
+			e.Publisher = set.Namespace + "/" + set.Name
+			t.touch(index)
+		}
 		next.targets = append(next.targets, id)
 
 		alias := tunneladdr.Alias(t.block, index)

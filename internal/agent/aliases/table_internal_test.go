@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -110,7 +111,8 @@ func (f *fixture) shards() []v1.ConfigMap {
 
 func (f *fixture) expect(want string) {
 	f.Helper()
-	if got := fmt.Sprint(aliastable.Decode(f.shards())); got != "map["+want+"]" {
+	// Every target of these tests has the same publisher.
+	if got := strings.ReplaceAll(fmt.Sprint(aliastable.Decode(f.shards())), " shop/web}", "}"); got != "map["+want+"]" {
 		f.Fatalf("connectors see %s, want %s", got, want)
 	}
 }

@@ -84,7 +84,7 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	case reason == clusterv1.ReasonDuplicateAddress:
 		return "Stop the previous load balancer, or ask the hub administrator to remove the address from the other host."
 	case reason == clusterv1.ReasonConnectionLimitReached:
-		return "Close idle connections, or ask the hub administrator to raise the connection quota or add proxy capacity."
+		return "Close idle connections, or ask an administrator to raise the limit or add capacity."
 	case reason == clusterv1.ReasonSourcePortsExhausted:
 		return "Add Nodes or Pods as targets, or lower the idle timeout."
 	case (reason == clusterv1.ReasonNoReturnPath || reason == clusterv1.ReasonConnectionsFailing) &&

@@ -50,6 +50,7 @@ type diagnosis struct {
 	targetFailures  map[dataplane.PoolRef]string
 
 	layer4Limited, httpLimited map[lb.TenantID]time.Time
+	connectorLimited           map[netip.AddrPort]bool
 	traffic                    traffic
 	// lostPorts holds the ports that fail the path test, and unansweredPorts those that also fail on the peer.
 	lostPorts, unansweredPorts map[lb.Socket]bool
@@ -102,6 +103,7 @@ func (m *Monitor) startRound() *lb.Config {
 	d.observed = m.lastPathFaults
 	d.layer4Limited = m.layer4Refusals.limited
 	d.httpLimited = m.httpRefusals.limited
+	d.connectorLimited = m.tunnels.limited
 	d.traffic = m.traffic
 	d.lostPorts = m.lostPorts()
 	d.unansweredPorts = m.unansweredPorts()
@@ -192,11 +194,12 @@ func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed m
 
 // routeFailure describes the first backend that fails. That is only a warning while another one works.
 func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
-	var found, warning failure
+	var found, limit, warning failure
 	var anyWorks bool
 	for _, id := range slices.Sorted(maps.Keys(r.Backends)) {
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: id}
 		found = cmp.Or(found, d.lastingFailure(ref))
+		limit = cmp.Or(limit, d.connectorFailure(ref))
 		warning = cmp.Or(warning, d.traffic.pools[ref].warning("its connections to a backend"), d.podWarning(ref))
 		anyWorks = anyWorks || (d.pools[ref] != nil && d.lastingFailure(ref).reason == "")
 	}
@@ -204,7 +207,7 @@ func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	if found.reason != "" && anyWorks {
 		found.reason = clusterv1.ReasonBackendFailing
 	}
-	return cmp.Or(found, warning)
+	return cmp.Or(limit, found, warning)
 }
 
 func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
@@ -278,8 +281,8 @@ func (d *diagnosis) frontendFailure(tenant lb.TenantID, f *lb.Frontend) failure 
 		}
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}
 		returnPath := d.returnPathFailure(ref, f)
-		last = cmp.Or(kernelFailure(d.faults[ref], f), d.lastingFailure(ref), returnPath, limitFailure(d.layer4Limited[tenant]),
-			d.blockedFailure(ref, f))
+		last = cmp.Or(kernelFailure(d.faults[ref], f), d.connectorFailure(ref), d.lastingFailure(ref), returnPath,
+			limitFailure(d.layer4Limited[tenant]), d.blockedFailure(ref, f))
 		anyWorks = anyWorks || last.reason == ""
 		ofTarget = cmp.Or(ofTarget, returnPath)
 	}

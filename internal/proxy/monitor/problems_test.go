@@ -277,3 +277,25 @@ func TestClosedPortBesideOpenOneIsAWarning(t *testing.T) {
 		})
 	}
 }
+
+func TestFullConnectorIsReportedOnlyForTheServiceThatPays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := twoNodeConfig(lb.ForwardNAT)
+		shop := config.Tenants["shop"]
+		pool := shop.Pools["web"]
+		target := &shop.Groups[pool.Group].Targets[0]
+		target.Address, target.TunneledAddress = netip.MustParseAddr("240.1.0.2"), target.Address
+		m := New(Options{Probe: func(lb.Probe) error { return nil }})
+
+		m.SetConnectorLimits(map[netip.AddrPort]bool{netip.AddrPortFrom(target.Address, pool.Port+1): true})
+		if problems := round(m, config); len(problems) > 0 {
+			t.Errorf("got %+v for another port of the same Pod", problems)
+		}
+
+		m.SetConnectorLimits(map[netip.AddrPort]bool{netip.AddrPortFrom(target.Address, pool.Port): true})
+		web := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "web"}
+		if problems := round(m, config); problems[web].Reason != clusterv1.ReasonConnectionLimitReached {
+			t.Errorf("got %+v, want ConnectionLimitReached", problems)
+		}
+	})
+}

@@ -6,7 +6,10 @@ import (
 	"slices"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
@@ -24,6 +27,8 @@ type tunnels struct {
 	// connecting is the argument of SetConnecting, and reachable that of SetTunnels.
 	connecting []lb.TenantID
 	reachable  map[lb.TenantID]bool
+	// limited is the argument of SetConnectorLimits.
+	limited map[netip.AddrPort]bool
 	// silentEntries holds the entry addresses on which no connector answered, and when this proxy last had each.
 	silentEntries map[netip.Addr]time.Time
 }
@@ -60,6 +65,30 @@ func (m *Monitor) SetTunnels(reachable map[lb.TenantID]bool) {
 			m.outdated = true
 		}
 	}
+}
+
+// SetConnectorLimits names a target of each Service that has recently lost connections to a full connector.
+// The aliases have their IPv4 form. The caller must not modify the map afterwards.
+func (m *Monitor) SetConnectorLimits(targets map[netip.AddrPort]bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tunnels.limited = targets
+}
+
+// connectorFailure returns a failure if a full connector refuses or closes the connections of a pool.
+func (d *diagnosis) connectorFailure(ref dataplane.PoolRef) failure {
+	s := d.pools[ref]
+	if len(d.connectorLimited) == 0 || s == nil || !s.isTunneled() {
+		return failure{}
+	}
+	for _, target := range s.group.Targets {
+		if d.connectorLimited[netip.AddrPortFrom(tunneladdr.IPv4(target.Address), s.Port)] {
+			return failuref(clusterv1.ReasonConnectionLimitReached,
+				"loses connections to target port %d, because a connector of this cluster is full and they hold the largest part of it; "+
+					"the connectors' memory limit sets their capacity", s.Port)
+		}
+	}
+	return failure{}
 }
 
 // watchEntries updates tunnels.silentEntries.

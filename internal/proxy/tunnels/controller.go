@@ -48,6 +48,7 @@ type Server interface {
 	Err() error
 	Run(context.Context) error
 	Unreachable() map[string][]int
+	Limited() map[netip.AddrPort]bool
 	Remove() error
 }
 
@@ -66,7 +67,9 @@ type Options struct {
 	SetConnecting func([]lb.TenantID)
 	// SetReachable receives whether a connector answers, for each other tenant that has published keys.
 	SetReachable func(map[lb.TenantID]bool)
-	Logger       *slog.Logger
+	// SetLimited receives the result of Server.Limited.
+	SetLimited func(map[netip.AddrPort]bool)
+	Logger     *slog.Logger
 }
 
 // Controller implements proxy.Tunnels.
@@ -245,6 +248,7 @@ func (c *Controller) step() bool {
 		status.Error = diagnostic.Truncate(err.Error(), maxErrorLength)
 	}
 	unreachable := c.server.Unreachable()
+	c.o.SetLimited(c.server.Limited())
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -53,6 +53,8 @@ func (h *host) Run(context.Context) error { return nil }
 
 func (h *host) Remove() error { return h.Configure(tunnel.ServerConfig{}) }
 
+func (h *host) Limited() map[netip.AddrPort]bool { return nil }
+
 func (h *host) Unreachable() map[string][]int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,6 +108,7 @@ func (f *fixture) start() {
 			}
 		},
 		SetConnecting: func(tenants []lb.TenantID) { f.host.do(func() { f.host.connecting = tenants }) },
+		SetLimited:    func(map[netip.AddrPort]bool) {},
 		SetReachable:  func(map[lb.TenantID]bool) {},
 		Logger:        slog.New(slog.DiscardHandler),
 	})

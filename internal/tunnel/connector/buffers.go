@@ -2,7 +2,8 @@ package connector
 
 import (
 	"sync"
-	"sync/atomic"
+
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 )
 
 const (
@@ -16,27 +17,53 @@ const (
 	scratchSize = 64 << 10
 )
 
+// budget is a resource that the connector cannot take back. Each namespace, and each Service within it, can
+// therefore have only a share of what the others leave free.
+type budget struct {
+	capacity int
+
+	mu     sync.Mutex
+	ledger fairshare.Ledger[string, struct{}]
+}
+
 // loan is a connection's part of a budget.
 type loan struct {
-	free  *atomic.Int64
-	bytes int64
+	budget *budget
+	holder holder
+	amount int64
+	entry  *fairshare.Entry[string, struct{}]
 }
 
 // grow reports whether the loan came closer to the wanted size. It leaves most of the budget to others.
 func (l *loan) grow(wanted int64) bool {
 	const share = 8
-	more := min(wanted, maxBuffer, l.free.Load()/share) - l.bytes
-	if more <= 0 {
+	b := l.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	free := int64(b.capacity - b.ledger.Held())
+	room := int64(b.ledger.Room(b.capacity, l.holder.namespace, l.holder.set))
+	amount := min(wanted, maxBuffer, free/share, l.amount+room)
+	if amount <= l.amount {
 		return false
 	}
-	l.free.Add(-more)
-	l.bytes += more
+
+	if l.entry == nil {
+		l.entry = b.ledger.Add(struct{}{}, 0, l.holder.namespace, l.holder.set)
+	}
+	l.entry.Resize(int(amount))
+	l.amount = amount
 	return true
 }
 
 func (l *loan) repay() {
-	l.free.Add(l.bytes)
-	l.bytes = 0
+	if l.entry == nil {
+		return
+	}
+	l.budget.mu.Lock()
+	defer l.budget.mu.Unlock()
+	l.entry.Remove()
+	l.entry, l.amount = nil, 0
 }
 
 // scratchPool lends buffers for one system call, so that waiting goroutines hold none.

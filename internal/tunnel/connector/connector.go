@@ -2,6 +2,9 @@
 // terminates the proxies' connections, and ordinary sockets continue them to the targets.
 //
 //	proxy ═▶ wireguard-go ─▶ link ─▶ netstack ─▶ relay or flow ─▶ target
+//
+// All Services of the cluster share the connector. At a limit, the namespace that holds the most pays, and
+// within it the Service that does. Replies to the proxies' pings name those Services for their conditions.
 package connector
 
 import (
@@ -51,10 +54,8 @@ type Options struct {
 	MaxUDPFlows int
 }
 
-// scaleLimit raises a default limit in proportion to a memory limit above defaultMemory.
-func scaleLimit(limit, memory int64) int {
-	return int(limit * max(memory, defaultMemory) / defaultMemory)
-}
+// scaleLimit returns a default limit in proportion to the memory limit.
+func scaleLimit(limit, memory int64) int { return int(max(limit*memory/defaultMemory, 1)) }
 
 // ProxyStatus is the state of the tunnel to one proxy.
 type ProxyStatus struct {
@@ -64,14 +65,16 @@ type ProxyStatus struct {
 
 // Connector is safe for concurrent use.
 type Connector struct {
-	logger  *slog.Logger
-	metrics *metrics
-	targets *targets
-	link    *link
-	stack   *stack.Stack
-	tcp     *tcpForwarder
-	udp     *udpForwarder
-	wakeup  chan struct{}
+	logger      *slog.Logger
+	metrics     *metrics
+	shortages   *shortages
+	memoryLimit int64
+	targets     *targets
+	link        *link
+	stack       *stack.Stack
+	tcp         *tcpForwarder
+	udp         *udpForwarder
+	wakeup      chan struct{}
 
 	// deviceMu serializes changes to the device, and is locked before mu. Those changes wait for the
 	// goroutines that deliver pings, so mu must be free during them.
@@ -91,12 +94,13 @@ type Connector struct {
 // New returns a Connector. The caller must call Run.
 func New(options Options) (*Connector, error) {
 	c := &Connector{
-		logger:     cmp.Or(options.Logger, slog.Default()),
-		metrics:    newMetrics(options.Registerer),
-		targets:    newTargets(),
-		wakeup:     make(chan struct{}, 1),
-		state:      ping.Serving,
-		portUsable: time.Now(),
+		logger:      cmp.Or(options.Logger, slog.Default()),
+		metrics:     newMetrics(options.Registerer),
+		memoryLimit: cmp.Or(options.MemoryLimit, defaultMemory),
+		targets:     newTargets(),
+		wakeup:      make(chan struct{}, 1),
+		state:       ping.Serving,
+		portUsable:  time.Now(),
 	}
 	c.link = newLink(c.answerPing)
 	var err error
@@ -105,10 +109,10 @@ func New(options Options) (*Connector, error) {
 		return nil, err
 	}
 
-	maxConnections := scaleLimit(defaultMaxConnections, options.MemoryLimit)
-	maxUDPFlows := cmp.Or(options.MaxUDPFlows, scaleLimit(defaultMaxUDPFlows, options.MemoryLimit))
-	c.tcp = newTCPForwarder(c.stack, c.targets, c.metrics, maxConnections)
-	c.udp = newUDPForwarder(c.stack, c.targets, c.metrics, maxUDPFlows)
+	c.shortages = newShortages(c.logger, c.metrics)
+	c.tcp = newTCPForwarder(c.stack, c.targets, c.metrics, c.shortages, scaleLimit(defaultMaxConnections, c.memoryLimit))
+	maxUDPFlows := cmp.Or(options.MaxUDPFlows, scaleLimit(defaultMaxUDPFlows, c.memoryLimit))
+	c.udp = newUDPForwarder(c.stack, c.targets, c.metrics, c.shortages, maxUDPFlows)
 
 	c.device = userspace.New(c.link, c.logger)
 	if err := c.device.Up(); err != nil {
@@ -173,6 +177,7 @@ func (c *Connector) Run(ctx context.Context) error {
 		case <-c.device.Handshakes:
 		case now := <-ticker.C:
 			c.udp.expire(now)
+			c.tcp.limitSocketMemory(socketBudget(c.memoryLimit, runtimeMemory()))
 		}
 		if err := c.maintain(ctx); err != nil {
 			return fmt.Errorf("configuring WireGuard: %w", err)

@@ -2,7 +2,6 @@ package connector
 
 import (
 	"net/netip"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,14 +57,22 @@ func TestFullGateAnswersOnlyForListeningTarget(t *testing.T) {
 	})
 }
 
-func TestLoansStayWithinBudget(t *testing.T) {
-	var free atomic.Int64
-	free.Store(sendBudget)
+func TestStalledServiceLeavesBuffersToOthers(t *testing.T) {
+	b := &budget{capacity: sendBudget}
 	for range defaultMaxConnections {
-		(&loan{free: &free}).grow(maxBuffer)
+		(&loan{budget: b, holder: holder{namespace: "shop", set: "stalled"}}).grow(maxBuffer)
 	}
-	if free.Load() < 0 {
-		t.Errorf("%d bytes are free", free.Load())
+
+	for _, neighbor := range []holder{{namespace: "shop", set: "web"}, {namespace: "blog", set: "web"}} {
+		l := &loan{budget: b, holder: neighbor}
+		l.grow(maxBuffer)
+		if l.amount < 1<<20 {
+			t.Errorf("%v can borrow only %d bytes", neighbor, l.amount)
+		}
+		l.repay()
+	}
+	if held := b.ledger.Held(); held > sendBudget || held < sendBudget/2 {
+		t.Errorf("the stalled Service has %d bytes", held)
 	}
 }
 
@@ -74,8 +81,8 @@ func FuzzLinkSurvivesAnyTCPHeader(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, segment []byte) { clampMSS(segment, 20) })
 }
 
-func TestLimitsGrowWithMemory(t *testing.T) {
-	for memory, want := range map[int64]int{0: 12_000, 256 << 20: 12_000, 512 << 20: 12_000, 768 << 20: 18_000} {
+func TestLimitsFollowMemory(t *testing.T) {
+	for memory, want := range map[int64]int{256 << 20: 6_000, 512 << 20: 12_000, 768 << 20: 18_000} {
 		if got := scaleLimit(defaultMaxConnections, memory); got != want {
 			t.Errorf("%d bytes allow %d connections, want %d", memory, got, want)
 		}

@@ -6,11 +6,11 @@ import (
 )
 
 type metrics struct {
-	connected                                          *prometheus.GaugeVec
-	connections, flows                                 prometheus.Gauge
-	uploaded, downloaded                               prometheus.Counter
-	unpublished, overLimit, dialFailed, unacknowledged prometheus.Counter
-	evicted                                            prometheus.Counter
+	connected                               *prometheus.GaugeVec
+	connections, flows                      prometheus.Gauge
+	uploaded, downloaded                    prometheus.Counter
+	unpublished, dialFailed, unacknowledged prometheus.Counter
+	limited                                 *prometheus.CounterVec
 }
 
 func newMetrics(registerer prometheus.Registerer) *metrics {
@@ -25,21 +25,23 @@ func newMetrics(registerer prometheus.Registerer) *metrics {
 	}, []string{"direction"})
 	failures := factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "fairlead_connector_failures_total",
-		Help: "Connections and flows that the connector refused or gave up.",
+		Help: "Connections and flows that failed because of their target or client.",
 	}, []string{"reason"})
 	return &metrics{
 		connected: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_connector_proxy_connected",
 			Help: "Whether a proxy's pings arrive.",
 		}, []string{"proxy"}),
+		limited: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_connector_limited_total",
+			Help: "Connections and flows that a full connector refused or closed, because their Service held the most of a resource.",
+		}, []string{"resource", "namespace"}),
 		connections:    open.WithLabelValues("TCP"),
 		flows:          open.WithLabelValues("UDP"),
 		uploaded:       bytes.WithLabelValues("sent"),
 		downloaded:     bytes.WithLabelValues("received"),
 		unpublished:    failures.WithLabelValues("unpublished"),
-		overLimit:      failures.WithLabelValues("limit"),
 		dialFailed:     failures.WithLabelValues("dial"),
 		unacknowledged: failures.WithLabelValues("handshake"),
-		evicted:        failures.WithLabelValues("evicted"),
 	}
 }

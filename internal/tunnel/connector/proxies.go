@@ -325,7 +325,7 @@ func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.
 		if p.Address == from.Addr() {
 			p.request, p.pinged, p.lookups = request, time.Now(), 0
 			c.portUsable = p.pinged
-			c.link.sendPing(to, from, ping.Reply{State: c.reportedState(p.pinged)})
+			c.link.sendPing(to, from, ping.Reply{State: c.reportedState(p.pinged), Limited: c.shortages.examples(p.pinged)})
 		}
 	}
 }

@@ -34,11 +34,12 @@ var (
 // relay copies one TCP connection. It takes from one side only what the other accepts at once, so it has
 // no buffers of its own. A reset on one side becomes a reset on the other, never the end of the data.
 type relay struct {
-	forwarder *tcpForwarder
-	client    tcpip.Endpoint
-	events    waiter.Queue
-	target    *net.TCPConn
-	socket    syscall.RawConn
+	forwarder   *tcpForwarder
+	destination destination
+	client      tcpip.Endpoint
+	events      waiter.Queue
+	target      *net.TCPConn
+	socket      syscall.RawConn
 
 	readable, writable chan struct{}
 	sendLoan           loan
@@ -55,10 +56,9 @@ type relay struct {
 func (r *relay) run() {
 	defer r.client.Close()
 	defer r.target.Close()
-	r.socket, _ = r.target.SyscallConn() // It fails only for a nil connection.
 	r.readable, r.writable = make(chan struct{}, 1), make(chan struct{}, 1)
 	r.uploaded = make(chan error, 1)
-	r.sendLoan.free = &r.forwarder.sendFree
+	r.sendLoan = loan{budget: &r.forwarder.sendBuffers, holder: r.destination.holder}
 	defer r.sendLoan.repay()
 
 	entry := waiter.NewFunctionEntry(waiter.EventIn|waiter.EventOut|waiter.EventErr|waiter.EventHUp, r.notify)
@@ -162,7 +162,7 @@ func (r *relay) upload() error {
 	const growth = 8
 	// Less than a full segment does not start a bulk transfer.
 	const smallRequest = 512
-	borrowed := loan{free: &r.forwarder.receiveFree}
+	borrowed := loan{budget: &r.forwarder.receiveBuffers, holder: r.destination.holder}
 	defer borrowed.repay()
 	var copied int64
 	var err error
@@ -196,8 +196,8 @@ func (r *relay) upload() error {
 		if err != nil {
 			return err
 		}
-		if wanted := growth * copied; wanted > baseReceiveBuffer+2*borrowed.bytes && borrowed.grow(wanted) {
-			r.client.SocketOptions().SetReceiveBufferSize(baseReceiveBuffer+borrowed.bytes, true)
+		if wanted := growth * copied; wanted > baseReceiveBuffer+2*borrowed.amount && borrowed.grow(wanted) {
+			r.client.SocketOptions().SetReceiveBufferSize(baseReceiveBuffer+borrowed.amount, true)
 		}
 	}
 }
@@ -243,7 +243,7 @@ func (r *relay) download() error {
 			<-r.writable
 		}
 		var deadline time.Time
-		if r.sendLoan.bytes > 0 {
+		if r.sendLoan.amount > 0 {
 			deadline = time.Now().Add(repayAfter)
 		}
 		_ = r.target.SetReadDeadline(deadline) // Read reports a closed socket.
@@ -288,7 +288,7 @@ func (r *relay) writeToClient(source *socketPayload) error {
 	// The stack asks for more when half of the buffer is free, and the rest must fill a growing window.
 	var info tcpip.TCPInfoOption
 	if !r.hasRoom() && r.client.GetSockOpt(&info) == nil && r.sendLoan.grow(4*maxTCPPacket*int64(info.SndCwnd)) {
-		r.client.SocketOptions().SetSendBufferSize(baseSendBuffer+r.sendLoan.bytes, true)
+		r.client.SocketOptions().SetSendBufferSize(baseSendBuffer+r.sendLoan.amount, true)
 	}
 	return nil
 }

@@ -4,16 +4,35 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
 
 // publishTimeout covers the case that a proxy learns of a target before the connector does.
 const publishTimeout = 2 * time.Second
+
+// holder stands for a Service, or a backend of a route, in the connector's limits. Services that select the
+// same Pods have the same set, and differ only in their ports.
+type holder struct {
+	namespace, set string
+	port           uint16
+}
+
+func (h holder) path() []string { return []string{h.namespace, h.set, strconv.Itoa(int(h.port))} }
+
+// destination is a published port of a target.
+type destination struct {
+	address netip.AddrPort
+	alias   ping.AliasPort
+	holder  holder
+}
 
 // targets is the only source of the addresses that the connector dials.
 type targets struct {
@@ -41,10 +60,11 @@ func (t *targets) set(byIndex tunnel.Targets) {
 }
 
 // find accepts aliases on both lanes, because a connector stands in for a dead one.
-func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (netip.AddrPort, bool) {
+func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	target := t.byIndex[tunneladdr.IndexOf(alias.Addr())]
+	index := tunneladdr.IndexOf(alias.Addr())
+	target := t.byIndex[index]
 	ports := target.TCP
 	if protocol == lb.UDP {
 		ports = target.UDP
@@ -52,13 +72,19 @@ func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (netip.AddrPo
 	address := target.Address.Unmap().WithZone("")
 	published := t.block.Contains(tunneladdr.IPv4(alias.Addr())) && slices.Contains(ports, alias.Port())
 	if !published || !address.IsGlobalUnicast() || lb.IsSensitive(address) {
-		return netip.AddrPort{}, false
+		return destination{}, false
 	}
-	return netip.AddrPortFrom(address, alias.Port()), true
+
+	namespace, set, _ := strings.Cut(target.Publisher, "/")
+	return destination{
+		address: netip.AddrPortFrom(address, alias.Port()),
+		alias:   ping.AliasPort{Index: uint16(index), Port: alias.Port()},
+		holder:  holder{namespace: namespace, set: set, port: alias.Port()},
+	}, true
 }
 
 // await is like find, but waits for publishTimeout.
-func (t *targets) await(ctx context.Context, protocol lb.Protocol, alias netip.AddrPort) (netip.AddrPort, bool) {
+func (t *targets) await(ctx context.Context, protocol lb.Protocol, alias netip.AddrPort) (destination, bool) {
 	deadline := time.Now().Add(publishTimeout)
 	for {
 		t.mu.RLock()
@@ -70,9 +96,9 @@ func (t *targets) await(ctx context.Context, protocol lb.Protocol, alias netip.A
 		select {
 		case <-replaced:
 		case <-time.After(time.Until(deadline)):
-			return netip.AddrPort{}, false
+			return destination{}, false
 		case <-ctx.Done():
-			return netip.AddrPort{}, false
+			return destination{}, false
 		}
 	}
 }

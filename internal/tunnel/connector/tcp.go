@@ -83,19 +83,22 @@ func (g *gate) enter() order {
 }
 
 type tcpForwarder struct {
-	stack   *stack.Stack
-	targets *targets
-	metrics *metrics
-	limit   int64
+	stack       *stack.Stack
+	targets     *targets
+	metrics     *metrics
+	shortages   *shortages
+	established *connectionTable
 	// cancel resets all connections.
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	// open counts the sockets to targets, and early the SYNs for unpublished ones.
-	open, early           atomic.Int64
-	sendFree, receiveFree atomic.Int64
-	scratch               scratchPool
-	silence               silence
+	open, early atomic.Int64
+	// requests counts the SYNs for published targets whose handshakes have not ended.
+	requests                    budget
+	sendBuffers, receiveBuffers budget
+	scratch                     scratchPool
+	silence                     silence
 
 	mu    sync.Mutex
 	gates map[netip.AddrPort]*gate
@@ -103,29 +106,47 @@ type tcpForwarder struct {
 	handshakes list.List
 }
 
-func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, limit int) *tcpForwarder {
-	f := &tcpForwarder{stack: s, targets: targets, metrics: metrics, limit: int64(limit), gates: map[netip.AddrPort]*gate{}}
+func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortages *shortages, limit int) *tcpForwarder {
+	f := &tcpForwarder{
+		stack:          s,
+		targets:        targets,
+		metrics:        metrics,
+		shortages:      shortages,
+		established:    newConnectionTable(limit, shortages),
+		requests:       budget{capacity: maxRequests - maxWaiting},
+		sendBuffers:    budget{capacity: sendBudget},
+		receiveBuffers: budget{capacity: receiveBudget},
+		gates:          map[netip.AddrPort]*gate{},
+	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.sendFree.Store(sendBudget)
-	f.receiveFree.Store(receiveBudget)
 	s.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(s, baseReceiveBuffer, maxRequests, f.handle).HandlePacket)
 	return f
 }
 
 func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
-	target, ok := f.find(flowOf(request.ID()).alias)
+	destination, ok := f.find(flowOf(request.ID()).alias)
 	if !ok {
 		f.metrics.unpublished.Inc()
 		request.Complete(true)
 		return
 	}
+
+	place := loan{budget: &f.requests, holder: destination.holder}
+	defer place.repay()
+	if !place.grow(1) {
+		f.shortages.record(tcpHandshakes, destination)
+		request.Complete(false)
+		return
+	}
+
+	target := destination.address
 	g := f.useGate(target)
 	defer f.releaseGate(target, g)
 
-	r := &relay{forwarder: f}
+	r := &relay{forwarder: f, destination: destination}
 	switch g.enter() {
 	case ignore:
-		f.metrics.overLimit.Inc()
+		f.metrics.dialFailed.Inc()
 		request.Complete(false)
 		return
 	case dialFirst:
@@ -154,13 +175,14 @@ func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 	go func() {
 		f.metrics.connections.Inc()
 		r.run()
+		f.established.remove(r)
 		f.metrics.connections.Dec()
 		f.open.Add(-1)
 	}()
 }
 
 // connectTarget completes the connection to the target once the client's handshake has ended. It returns
-// false if either side has failed, and then leaves nothing open.
+// false if either side has failed or the connector is full, and then leaves nothing open.
 func (f *tcpForwarder) connectTarget(r *relay, target netip.AddrPort) bool {
 	if r.client == nil {
 		if r.target != nil {
@@ -178,8 +200,30 @@ func (f *tcpForwarder) connectTarget(r *relay, target netip.AddrPort) bool {
 		}
 		r.target = conn
 	}
+	r.socket, _ = r.target.SyscallConn() // It fails only for a nil connection.
+
+	// The limit applies only now, because health checks end before this point. A refused check would take
+	// the target away from the connections that it has, and be reported as a fault of the network.
+	loser := f.established.admit(r)
+	if loser == r {
+		f.abandon(r.target)
+		r.client.Abort()
+		r.client.Close()
+		return false
+	}
+	if loser != nil {
+		loser.abort()
+	}
+
 	completeHandshake(r.target)
 	return true
+}
+
+// limitSocketMemory aborts connections until the kernel's buffers fit into budget bytes.
+func (f *tcpForwarder) limitSocketMemory(budget int) {
+	for _, r := range f.established.overBudget(budget, func(r *relay) int { return kernelMemory(r.socket) }) {
+		r.abort()
+	}
 }
 
 // abandon resets a connection from dial that no relay uses.
@@ -188,7 +232,7 @@ func (f *tcpForwarder) abandon(conn *net.TCPConn) {
 	f.open.Add(-1)
 }
 
-func (f *tcpForwarder) find(alias netip.AddrPort) (netip.AddrPort, bool) {
+func (f *tcpForwarder) find(alias netip.AddrPort) (destination, bool) {
 	defer f.early.Add(-1)
 	if f.early.Add(1) > maxWaiting {
 		return f.targets.find(lb.TCP, alias)
@@ -253,12 +297,7 @@ func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queu
 
 // dial returns a connection that needs completeHandshake, and counts it in f.open.
 func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
-	if f.open.Add(1) > f.limit {
-		f.open.Add(-1)
-		f.metrics.overLimit.Inc()
-		return nil, errors.New("too many connections")
-	}
-
+	f.open.Add(1)
 	f.silence.attempted(time.Now())
 	conn, err := dialTCP(f.ctx, target)
 	if err == nil || errors.Is(err, unix.ECONNREFUSED) {

@@ -16,12 +16,15 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 )
 
 const (
 	flowTimeout = 5 * time.Minute
+	// activeFlowAge is the idle time below which an evicted flow counts as lost. Many NATs forget a flow after it.
+	activeFlowAge = 30 * time.Second
 	// maxEarlyDatagrams limits the datagrams that wait for their target to be published.
 	maxEarlyDatagrams = 64
 )
@@ -37,31 +40,35 @@ func flowOf(id stack.TransportEndpointID) flowID {
 
 type flow struct {
 	flowID
-	target  netip.AddrPort
+	target  destination
 	conn    *net.UDPConn
 	used    time.Time
 	element *list.Element
+	entry   *fairshare.Entry[string, *flow]
 }
 
 // udpForwarder gives each flow a socket. The stack only fragments and reassembles, and buffers nothing.
 type udpForwarder struct {
-	stack   *stack.Stack
-	targets *targets
-	metrics *metrics
-	limit   int
-	early   chan struct{}
-	scratch scratchPool
+	stack     *stack.Stack
+	targets   *targets
+	metrics   *metrics
+	shortages *shortages
+	limit     int
+	early     chan struct{}
+	scratch   scratchPool
 
 	mu sync.Mutex
 	// flows is nil after close.
 	flows map[flowID]*flow
 	// byUse starts with the flow that has been idle for longest.
 	byUse list.List
+	// ledger has the same order for each Service.
+	ledger fairshare.Ledger[string, *flow]
 }
 
-func newUDPForwarder(s *stack.Stack, targets *targets, metrics *metrics, limit int) *udpForwarder {
+func newUDPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortages *shortages, limit int) *udpForwarder {
 	u := &udpForwarder{
-		stack: s, targets: targets, metrics: metrics, limit: limit,
+		stack: s, targets: targets, metrics: metrics, shortages: shortages, limit: limit,
 		early: make(chan struct{}, maxEarlyDatagrams),
 		flows: map[flowID]*flow{},
 	}
@@ -104,7 +111,7 @@ func (u *udpForwarder) forwardLater(id flowID, payload []byte) {
 }
 
 // forward does not wait for room in the socket, which would stall the whole tunnel.
-func (u *udpForwarder) forward(id flowID, target netip.AddrPort, payload []byte) {
+func (u *udpForwarder) forward(id flowID, target destination, payload []byte) {
 	f, err := u.open(id, target)
 	if err != nil {
 		u.metrics.dialFailed.Inc()
@@ -122,32 +129,47 @@ func (u *udpForwarder) forward(id flowID, target netip.AddrPort, payload []byte)
 	}
 }
 
-func (u *udpForwarder) open(id flowID, target netip.AddrPort) (*flow, error) {
+func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch f := u.flows[id]; {
 	case u.flows == nil:
 		return nil, net.ErrClosed
-	case f != nil && f.target == target:
+	case f != nil && f.target.address == target.address:
 		u.touch(f)
 		return f, nil
 	case f != nil:
 		u.remove(f)
 	case len(u.flows) >= u.limit:
-		u.remove(u.oldest())
-		u.metrics.evicted.Inc()
+		u.makeRoom(target.holder)
 	}
 
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(target))
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(target.address))
 	if err != nil {
 		return nil, err
 	}
 	f := &flow{flowID: id, target: target, conn: conn, used: time.Now()}
 	f.element = u.byUse.PushBack(f)
+	f.entry = u.ledger.Add(f, 1, target.holder.path()...)
 	u.flows[id] = f
 	u.metrics.flows.Inc()
 	go u.relayReplies(f)
 	return f, nil
+}
+
+// makeRoom ends the least recently used flow of a heavier Service, or else of the newcomer.
+func (u *udpForwarder) makeRoom(newcomer holder) {
+	path := newcomer.path()
+	loser := u.ledger.Payer(0, path...).Oldest()
+	if loser == nil {
+		loser = u.ledger.Heaviest(path...).Oldest()
+	}
+
+	// Most flows carry one query, and stay only because UDP has no end. Their loss affects nobody.
+	if time.Since(loser.Item.used) < activeFlowAge {
+		u.shortages.record(udpFlows, loser.Item.target)
+	}
+	u.remove(loser.Item)
 }
 
 func (u *udpForwarder) oldest() *flow { return u.byUse.Front().Value.(*flow) }
@@ -155,11 +177,13 @@ func (u *udpForwarder) oldest() *flow { return u.byUse.Front().Value.(*flow) }
 func (u *udpForwarder) touch(f *flow) {
 	f.used = time.Now()
 	u.byUse.MoveToBack(f.element)
+	f.entry.Touch()
 }
 
 func (u *udpForwarder) remove(f *flow) {
 	delete(u.flows, f.flowID)
 	u.byUse.Remove(f.element)
+	f.entry.Remove()
 	u.metrics.flows.Dec()
 	_ = f.conn.Close()
 }

@@ -8,6 +8,7 @@
 package ping
 
 import (
+	"encoding/binary"
 	"net/netip"
 	"time"
 
@@ -20,6 +21,12 @@ const (
 	Port = 7979
 	// Slots is the number of a connector's keys. Their addresses have the first indexes of its lane.
 	Slots = tunneladdr.PingIndex + 1
+
+	// MaxReplySize is the size of a Reply with maxLimited targets.
+	MaxReplySize = replyHeaderSize + maxLimited*aliasPortSize
+
+	replyHeaderSize, aliasPortSize = 3, 4
+	maxLimited                     = 64
 
 	unit = 100 * time.Millisecond
 )
@@ -63,22 +70,43 @@ const (
 	Stopped
 )
 
+// AliasPort identifies a port of a target by the index of its alias.
+type AliasPort struct{ Index, Port uint16 }
+
 // Reply is a connector's message.
 type Reply struct {
 	State State
 	// Unsolicited asks for a Request.
 	Unsolicited bool
+	// Limited has one target of each Service that has recently lost connections because the connector was full.
+	Limited []AliasPort
 }
 
-// Encode returns the UDP payload.
-func (r Reply) Encode() []byte { return []byte{byte(r.State), flag(r.Unsolicited)} }
+// Encode returns the UDP payload. It omits the targets beyond maxLimited.
+func (r Reply) Encode() []byte {
+	limited := r.Limited[:min(len(r.Limited), maxLimited)]
+	b := []byte{byte(r.State), flag(r.Unsolicited), byte(len(limited))}
+	for _, target := range limited {
+		b = binary.BigEndian.AppendUint16(b, target.Index)
+		b = binary.BigEndian.AppendUint16(b, target.Port)
+	}
+	return b
+}
 
 // DecodeReply is the inverse of Reply.Encode.
 func DecodeReply(b []byte) (Reply, bool) {
 	if len(b) < 2 || State(b[0]) == Unknown || State(b[0]) > Stopped {
 		return Reply{}, false
 	}
-	return Reply{State: State(b[0]), Unsolicited: b[1] != 0}, true
+
+	r := Reply{State: State(b[0]), Unsolicited: b[1] != 0}
+	if len(b) < replyHeaderSize {
+		return r, true // An older connector reports no limits.
+	}
+	for rest := b[replyHeaderSize:]; len(r.Limited) < int(b[2]) && len(rest) >= aliasPortSize; rest = rest[aliasPortSize:] {
+		r.Limited = append(r.Limited, AliasPort{Index: binary.BigEndian.Uint16(rest), Port: binary.BigEndian.Uint16(rest[2:])})
+	}
+	return r, true
 }
 
 func flag(set bool) byte {

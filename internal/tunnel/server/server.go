@@ -301,7 +301,7 @@ func (s *Server) listen() error {
 }
 
 func (s *Server) readReplies(socket *net.UDPConn) {
-	buffer := make([]byte, 64)
+	buffer := make([]byte, ping.MaxReplySize)
 	for {
 		n, from, err := socket.ReadFromUDPAddrPort(buffer)
 		if errors.Is(err, net.ErrClosed) {
@@ -429,6 +429,20 @@ func (s *Server) Unreachable() map[string][]int {
 		}
 	}
 	return unreachable
+}
+
+// Limited returns a target of each Service that has recently lost connections to a full connector. It has the
+// aliases in their IPv4 form on lane 0.
+func (s *Server) Limited() map[netip.AddrPort]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	limited := map[netip.AddrPort]bool{}
+	for _, t := range s.tenants {
+		for _, target := range t.limitedTargets() {
+			limited[target] = true
+		}
+	}
+	return limited
 }
 
 // Remove deletes what this or an earlier process has added to the host. Configure may follow.

@@ -50,6 +50,8 @@ type lane struct {
 	pingNow bool
 	// carrier is the peer to which WireGuard sends the lane's packets.
 	carrier tunnel.Key
+	// limited is from the last answer.
+	limited []ping.AliasPort
 }
 
 func (l *lane) running() bool   { return l.state == ping.Serving || l.state == ping.Draining }
@@ -197,11 +199,25 @@ func (t *tenant) receive(from netip.Addr, reply ping.Reply) {
 		}
 	} else {
 		l.waiting, l.behind, l.reconnecting = 0, 0, false
+		l.limited = reply.Limited
 		if other.late() {
 			other.behind = max(other.behind, 1)
 		}
 	}
 	l.slot, l.state = slot, reply.State
+}
+
+// limitedTargets returns only addresses of the tenant's own block, whatever its connectors claim.
+func (t *tenant) limitedTargets() (targets []netip.AddrPort) {
+	for i := range t.lanes {
+		if !t.lanes[i].reachable() {
+			continue
+		}
+		for _, target := range t.lanes[i].limited {
+			targets = append(targets, netip.AddrPortFrom(tunneladdr.Alias(t.block, int(target.Index)), target.Port))
+		}
+	}
+	return targets
 }
 
 // steer updates the selected lane, and returns the routes that change. A connector also gets the

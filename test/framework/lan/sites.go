@@ -74,6 +74,8 @@ type SiteOptions struct {
 	// DualStack gives the Pods IPv6 addresses too.
 	DualStack  bool
 	AgentFlags []string
+	// ConnectorMemory scales the connectors' limits, but does not bound their heaps.
+	ConnectorMemory int
 }
 
 // Connector is a connector process without privileges, and its host.
@@ -262,7 +264,8 @@ func (s *Site) startConnector(ctx context.Context, lane int) error {
 		Args: []string{
 			fmt.Sprint("--reuid=", connectorUser), fmt.Sprint("--regid=", connectorUser),
 			"--clear-groups", "--bounding-set=-all", "--no-new-privs", "--pdeathsig=keep",
-			"./" + filepath.Base(s.lab.Binary), "connector", "--kubeconfig=" + kubeconfig,
+			"env", "GOMEMLIMIT=off", "./" + filepath.Base(s.lab.Binary), "connector", "--kubeconfig=" + kubeconfig,
+			fmt.Sprint("--memory-limit=", s.options.ConnectorMemory),
 			fmt.Sprint("--name=fairlead-connector-", lane), "--metrics-address=" + metricsAddress,
 		},
 	})

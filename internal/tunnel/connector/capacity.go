@@ -1,0 +1,196 @@
+package connector
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	runtimemetrics "runtime/metrics"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+)
+
+const (
+	// limitHold is how long the proxies are told about a Service after it last lost a connection or flow.
+	limitHold = time.Minute
+	// maxSocketBytes exceeds the kernel memory of any socket with the options of setSocketOptions.
+	maxSocketBytes = 1 << 20
+)
+
+// resource names a limit that all Services of the cluster share. It is a metric label.
+type resource string
+
+const (
+	tcpConnections resource = "connections"
+	tcpHandshakes  resource = "handshakes"
+	udpFlows       resource = "flows"
+	socketMemory   resource = "socket_memory"
+)
+
+// shortages tells the owners of Services that they have lost work to a limit.
+type shortages struct {
+	logger  *slog.Logger
+	metrics *metrics
+
+	mu     sync.Mutex
+	recent map[holder]shortage
+}
+
+type shortage struct {
+	example      ping.AliasPort
+	last, logged time.Time
+}
+
+func newShortages(logger *slog.Logger, metrics *metrics) *shortages {
+	return &shortages{logger: logger, metrics: metrics, recent: map[holder]shortage{}}
+}
+
+// record counts a connection or flow to d that was refused or closed.
+func (s *shortages) record(exhausted resource, d destination) {
+	s.metrics.limited.WithLabelValues(string(exhausted), d.holder.namespace).Inc()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := shortage{example: d.alias, last: time.Now(), logged: s.recent[d.holder].logged}
+	if next.last.Sub(next.logged) > limitHold {
+		next.logged = next.last
+		s.logger.Warn("the connector is full, so the Service that holds the most loses connections; "+
+			"close idle ones, or raise the connectors' memory limit",
+			"resource", exhausted, "namespace", d.holder.namespace, "targets", d.holder.set, "example", d.address.String())
+	}
+	s.recent[d.holder] = next
+}
+
+// examples returns a target of each Service with a recent shortage, in a stable order.
+func (s *shortages) examples(now time.Time) []ping.AliasPort {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.recent, func(_ holder, v shortage) bool { return now.Sub(v.last) > limitHold })
+
+	var examples []ping.AliasPort
+	for _, v := range s.recent {
+		examples = append(examples, v.example)
+	}
+	slices.SortFunc(examples, func(a, b ping.AliasPort) int {
+		return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Port, b.Port))
+	})
+	return examples
+}
+
+// connectionTable limits the established TCP connections, and the kernel memory of their sockets.
+type connectionTable struct {
+	limit     int
+	shortages *shortages
+
+	mu      sync.Mutex
+	ledger  fairshare.Ledger[string, *relay]
+	entries map[*relay]*fairshare.Entry[string, *relay]
+}
+
+func newConnectionTable(limit int, shortages *shortages) *connectionTable {
+	return &connectionTable{limit: limit, shortages: shortages, entries: map[*relay]*fairshare.Entry[string, *relay]{}}
+}
+
+// admit adds r. If the table is full, it returns the relay that the caller must abort: the newest of a
+// heavier Service, so that the connections from before a flood survive, or else r itself.
+func (t *connectionTable) admit(r *relay) (loser *relay) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	path := r.destination.holder.path()
+	if len(t.entries) >= t.limit {
+		payer := t.ledger.Payer(0, path...).Newest()
+		if payer == nil {
+			t.shortages.record(tcpConnections, r.destination)
+			return r
+		}
+		loser = payer.Item
+		t.shortages.record(tcpConnections, loser.destination)
+		t.removeLocked(loser)
+	}
+
+	t.entries[r] = t.ledger.Add(r, 1, path...)
+	return loser
+}
+
+func (t *connectionTable) remove(r *relay) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeLocked(r)
+}
+
+func (t *connectionTable) removeLocked(r *relay) {
+	if e := t.entries[r]; e != nil {
+		e.Remove()
+		delete(t.entries, r)
+	}
+}
+
+// overBudget returns the relays to abort, so that the sockets of the others fit into budget bytes. It takes
+// the largest ones of the Services that hold the most.
+func (t *connectionTable) overBudget(budget int, measure func(*relay) int) (losers []*relay) {
+	t.mu.Lock()
+	var relays []*relay
+	if len(t.entries) > budget/maxSocketBytes {
+		relays = slices.Collect(maps.Keys(t.entries))
+	}
+	t.mu.Unlock()
+
+	type socket struct {
+		relay *relay
+		bytes int
+	}
+	sockets := make([]socket, len(relays))
+	var total int
+	for i, r := range relays {
+		sockets[i] = socket{relay: r, bytes: measure(r)}
+		total += sockets[i].bytes
+	}
+	if total <= budget {
+		return nil
+	}
+
+	slices.SortFunc(sockets, func(a, b socket) int { return cmp.Compare(a.bytes, b.bytes) })
+	var memory fairshare.Ledger[string, *relay]
+	for _, s := range sockets {
+		memory.Add(s.relay, s.bytes, s.relay.destination.holder.path()...)
+	}
+
+	for memory.Held() > budget {
+		largest := memory.Heaviest().Newest()
+		largest.Remove()
+		t.shortages.record(socketMemory, largest.Item.destination)
+		losers = append(losers, largest.Item)
+	}
+	return losers
+}
+
+// socketBudget returns the bytes that sockets may hold, given the container's limit and the memory of the Go
+// runtime. The garbage collector aims for four fifths of the limit, so the lower bound fits beside a full heap.
+func socketBudget(limit, runtime int64) int { return int(max(limit/5*4-runtime, limit/8)) }
+
+// runtimeMemory returns the bytes that count toward GOMEMLIMIT.
+func runtimeMemory() int64 {
+	samples := []runtimemetrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	runtimemetrics.Read(samples)
+	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
+}
+
+// kernelMemory returns the bytes that cgroup v2 charges for a socket's buffers, or 0 if it is closed.
+func kernelMemory(socket syscall.RawConn) int {
+	var info [unix.SK_MEMINFO_VARS]uint32
+	size := uint32(unsafe.Sizeof(info))
+	_ = socket.Control(func(fd uintptr) {
+		_, _, _ = unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_MEMINFO,
+			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	})
+	// The reserve is negative for a moment if the kernel has overdrawn it.
+	reserve := max(int32(info[unix.SK_MEMINFO_FWD_ALLOC]), 0)
+	return int(info[unix.SK_MEMINFO_RMEM_ALLOC]) + int(info[unix.SK_MEMINFO_WMEM_QUEUED]) + int(reserve)
+}
