@@ -93,6 +93,11 @@ long:
   packages: [test/announce]
   covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
     internal/dataplane/netfilter/handshake, internal/dataplane/segment]
+- name: dataplane
+  about: Clients and Services that use up connections and source ports
+  needs: [nft, conntrack]
+  packages: [internal/dataplane/nftables]
+  covers: [internal/dataplane/nftables, internal/dataplane/fairshare]
 - name: http
   about: HTTP timeouts
   needs: [envoy]

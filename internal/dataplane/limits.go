@@ -1,6 +1,10 @@
 package dataplane
 
 import (
+	"maps"
+	"sync"
+	"time"
+
 	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -22,6 +26,8 @@ type Usage struct {
 	Open, Limit int
 	// Rejected is the total number of connections that were refused because of Limit.
 	Rejected uint64
+	// Selective is the part of Rejected that affected only the load balancers that a ShortageReporter names.
+	Selective uint64
 }
 
 // Limiter is implemented by data planes that limit the connections of each tenant.
@@ -50,12 +56,54 @@ func (limiters Limiters) Usage() map[lb.TenantID]Usage {
 	for _, l := range limiters {
 		for id, u := range l.Usage() {
 			if sum, ok := sums[id]; ok {
-				u = Usage{Open: sum.Open + u.Open, Limit: min(sum.Limit, u.Limit), Rejected: sum.Rejected + u.Rejected}
+				u.Open += sum.Open
+				u.Limit = min(u.Limit, sum.Limit)
+				u.Rejected += sum.Rejected
+				u.Selective += sum.Selective
 			}
 			sums[id] = u
 		}
 	}
 	return sums
+}
+
+// ShortageReporter is implemented by data planes that make the heaviest load balancer pay at a limit.
+type ShortageReporter interface {
+	// Shortages returns the load balancers that have recently lost connections for that reason. It is safe
+	// for concurrent use.
+	Shortages() map[lb.ObjectRef]bool
+}
+
+// ShortageHold is how long a limit is reported after its last refused or closed connection.
+const ShortageHold = time.Minute
+
+// Shortages holds the state of a ShortageReporter. The zero value is ready, and safe for concurrent use.
+type Shortages struct {
+	mu   sync.Mutex
+	last map[lb.ObjectRef]time.Time
+}
+
+// Record notes that a load balancer has lost a connection.
+func (s *Shortages) Record(loadBalancer lb.ObjectRef) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last == nil {
+		s.last = map[lb.ObjectRef]time.Time{}
+	}
+	s.last[loadBalancer] = time.Now()
+}
+
+// Recent returns the load balancers that were recorded within ShortageHold.
+func (s *Shortages) Recent() map[lb.ObjectRef]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.last, func(_ lb.ObjectRef, at time.Time) bool { return time.Since(at) >= ShortageHold })
+
+	recent := make(map[lb.ObjectRef]bool, len(s.last))
+	for loadBalancer := range s.last {
+		recent[loadBalancer] = true
+	}
+	return recent
 }
 
 type usageCollector struct {

@@ -4,9 +4,11 @@ package tunnel_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"regexp"
 	"strconv"
 	"strings"
@@ -17,6 +19,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
@@ -48,6 +51,7 @@ func TestNoisyNeighbor(t *testing.T) {
 	kubetest.Must(t, s.Apply(t.Context(), manifests))
 	f := noisyNeighbor{fixture: base, site: s, noisy: service(t, s, "noisy"), web: service(t, s, "web"), shop: ingress(t, s, "shop")}
 
+	f.run(t, "EntrySourcePorts", f.entrySourcePorts)
 	f.run(t, "Connector", func(t *testing.T) {
 		kill(t, s.Connectors[1].Process) // Otherwise, the neighbors could use the other connector.
 		waitForResponses(t, f.fromProxies(t, s, lan.HTTPPort)...)
@@ -57,6 +61,60 @@ func TestNoisyNeighbor(t *testing.T) {
 		t.Run("Flows", f.flows)
 		t.Run("SocketMemory", f.socketMemory)
 	})
+}
+
+// entrySourcePorts sends a datagram from every port of one host to the proxy that does not have the entry address.
+func (f noisyNeighbor) entrySourcePorts(t *testing.T) {
+	peers, err := f.proxyPeers(t.Context())
+	kubetest.Must(t, err)
+	entry := netip.MustParseAddrPort(peers[0].Endpoint)
+	owner, err := f.Owner(t.Context(), entry.Addr(), nil)
+	kubetest.Must(t, err)
+	if owner.Name() == peers[0].Name {
+		entry = netip.MustParseAddrPort(peers[1].Endpoint)
+	}
+
+	send := func(from *netns.Namespace, firstPort, lastPort int) {
+		kubetest.Must(t, from.Do(func() error {
+			for port := firstPort; port <= lastPort; port++ {
+				c, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, net.UDPAddrFromAddrPort(entry))
+				if err != nil {
+					continue // Another socket has the port.
+				}
+				_, err = c.Write([]byte{0})
+				if err := errors.Join(err, c.Close()); err != nil {
+					return err
+				}
+			}
+			return nil
+		}))
+	}
+	flows := func() int {
+		n, err := strconv.Atoi(strings.TrimSpace(shell(t, owner.Host,
+			fmt.Sprintf("conntrack -L -p udp -d %s --dport %d 2>/dev/null | wc -l", entry.Addr(), entry.Port()))))
+		kubetest.Must(t, err)
+		return n
+	}
+
+	send(f.Remote, 1024, 65535)
+	// A proxy without source ports gives up its address after about 10 seconds.
+	for start := time.Now(); time.Since(start) < 15*time.Second; time.Sleep(time.Second) {
+		current, err := f.Owner(t.Context(), entry.Addr(), nil)
+		kubetest.Must(t, err)
+		if current != owner {
+			t.Fatalf("the entry address moved from %s to %s", owner.Name(), current.Name())
+		}
+	}
+
+	// WireGuard answers no stranger, but the kernel keeps a conntrack entry only if it has found a source port.
+	before := flows()
+	send(f.Router, 20_000, 20_000+neighborRequests-1)
+	t.Logf("the noisy client has %d flows", before)
+	if added := flows() - before; added != neighborRequests || before < 45_000 || before > 55_000 {
+		t.Errorf("%d of %d flows of another host passed beside %d", added, neighborRequests, before)
+	}
+
+	shell(t, owner.Host, fmt.Sprintf("conntrack -D -p udp -d %s >/dev/null 2>&1", entry.Addr()))
 }
 
 func (f noisyNeighbor) connections(t *testing.T) {

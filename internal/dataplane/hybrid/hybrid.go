@@ -254,6 +254,17 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return dataplane.Limiters{d.Kernel, d.userSpace}.Usage()
 }
 
+// Shortages implements dataplane.ShortageReporter.
+func (d *Dataplane) Shortages() map[lb.ObjectRef]bool {
+	all := map[lb.ObjectRef]bool{}
+	for _, part := range []Part{d.Kernel, d.userSpace} {
+		if reporter, ok := part.(dataplane.ShortageReporter); ok {
+			maps.Copy(all, reporter.Shortages())
+		}
+	}
+	return all
+}
+
 // CountConnections implements dataplane.ConnectionCounter.
 func (d *Dataplane) CountConnections() (int64, error) {
 	inKernel, kernelErr := d.Kernel.CountConnections()

@@ -115,7 +115,7 @@ func (l *layout) vipChain(w *ruleWriter, f *family) nft.Chain {
 	return c
 }
 
-// selectTargetChain checks the tenant's limit, sets the connection's idle timeout and chooses its
+// selectTargetChain checks the limits, sets the connection's idle timeout and chooses its
 // target, with a fast path for new TCP connections.
 //
 // A connection that fails over from another proxy can continue if the source IP is preserved,
@@ -128,6 +128,8 @@ func (l *layout) selectTargetChain(w *ruleWriter, f *family) nft.Chain {
 	c.Add(f.selectBackend(markHashClientIP))
 	if !l.disableLimits {
 		c.Add(nft.ConntrackMark().In(l.limited), nft.Goto(chainOverLimit))
+		c.Add(f.SocketIn(f.limitedPorts), nft.Goto(chainOverLimit))
+		c.Add(f.Match(), nft.Key(f.Socket(), f.client()).In(f.limitedClients), nft.Goto(chainOverLimit))
 	}
 	c.Add(f.Match(), f.idleTimeouts.Dispatch(f.Socket()))
 

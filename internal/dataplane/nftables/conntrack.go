@@ -26,6 +26,8 @@ const (
 	ctaStatus     = 3
 	ctaStatusMask = 26
 
+	// statusSeenReply is set once the target has answered.
+	statusSeenReply = 1 << 1
 	// statusAssured is set on the entry of a TCP connection when its handshake completes.
 	statusAssured = 1 << 2
 	// statusConfirmed is set on every entry in the table.
@@ -75,6 +77,8 @@ type flow struct {
 	id uint32
 	// timeout is the time until the entry expires.
 	timeout time.Duration
+	// answered is true once the target has sent a packet.
+	answered bool
 	// unacknowledged is true if one end of a TCP connection has sent data that the other has not acknowledged.
 	unacknowledged bool
 	// closeInitiated is true if one end of a TCP connection has sent a FIN. See replaceWhenClosed.
@@ -93,6 +97,13 @@ func (f *flow) isClosed() bool { return f.protocol == unix.IPPROTO_TCP && f.stat
 // isHandshake reports whether f is a TCP connection that is not established yet. If a target refuses
 // a connection with an ICMP error, as kube-proxy does, the entry stays in that state for two minutes.
 func (f *flow) isHandshake() bool { return f.protocol == unix.IPPROTO_TCP && f.state < tcpEstablished }
+
+// isOpen reports whether f counts toward the limits of its tenant and its client.
+func (f *flow) isOpen() bool { return !f.isHandshake() && !f.isClosed() }
+
+// isSpare reports whether deleting the entry interrupts nothing. A UDP client that is never answered only
+// gets another source port.
+func (f *flow) isSpare() bool { return f.isClosed() || f.protocol == unix.IPPROTO_UDP && !f.answered }
 
 // dumpFlows calls the function each for every conntrack entry with mark&mask == m. The callback
 // must not retain the flow.
@@ -164,6 +175,8 @@ func (f *flow) decode(a nl.Attrs) {
 					f.decodeTCP(tcp)
 				}
 			}
+		case ctaStatus:
+			f.answered = binary.BigEndian.Uint32(v)&statusSeenReply != 0
 		case ctaID:
 			f.id = binary.BigEndian.Uint32(v)
 		case ctaTimeout:

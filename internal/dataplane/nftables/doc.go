@@ -24,6 +24,7 @@
 //
 //	terminator       terminate.go       resets the connections and deletes the entries that a scan chose
 //	limiter          limits.go          connection limits and SYN floods; locks through sharedTable
+//	  arbiter        arbiter.go         chooses the load balancers and clients that pay at a limit
 //	sentinelWatcher  sentinel.go        moves UDP flows away from deleted Pods on this host
 //	counterReader    counters.go        traffic counters
 //	metrics          metrics.go         Prometheus metrics

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -302,27 +301,18 @@ func (s *session) echoLarge() error {
 
 func TestExhaustedSourcePortsAreReported(t *testing.T) {
 	w, registry := newFloodEnv(t)
+	w.narrowSourcePorts()
+	w.serveUDP(5353, 11)
 	w.apply(newConfigBuilder().
 		group("acme", "nodes", newTarget(11, false)).
 		pool("acme", "dns", "nodes", 5353).
 		frontend("acme", "dns", lb.UDP, vip, "dns").build())
 
-	err := w.client.Do(func() error {
-		for n := range sourcePorts {
-			from := &net.UDPAddr{IP: net.IPv4(10, 1, 0, 2), Port: 1024 + n}
-			c, err := net.DialUDP("udp", from, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(vip)))
-			if err != nil {
-				return err
-			}
-			_, err = c.Write([]byte("?"))
-			if err := errors.Join(err, c.Close()); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
+	// No client stands out, and every flow is answered, so the data plane can free no port.
+	for n := range fewSourcePorts * 95 / 100 {
+		c := w.dialUDPFrom(crowdAddress(n), vip)
+		queryUDP(c)
+		c.Close()
 	}
 
 	w.eventually("the data plane reports the fault", func() bool {

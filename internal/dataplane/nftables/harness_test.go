@@ -1,4 +1,4 @@
-//go:build e2e
+//go:build e2e || long
 
 package nftables_test
 
@@ -13,6 +13,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -310,6 +312,66 @@ func (w *testEnv) dialUDP(to string) net.Conn {
 	}
 	w.t.Cleanup(func() { c.Close() })
 	return c
+}
+
+// fewSourcePorts is the number of source ports after narrowSourcePorts.
+const fewSourcePorts = 2000
+
+// narrowSourcePorts restarts the data plane with few source ports. It also gives the client the networks
+// 10.99.0.0/16 and fd99::/32.
+func (w *testEnv) narrowSourcePorts() {
+	w.t.Helper()
+	w.client.LocalRoute("10.99.0.0/16")
+	w.client.LocalRoute("fd99::/32")
+	w.client.Sysctl("ipv6/ip_nonlocal_bind", "1")
+	w.host.Route("10.99.0.0/16", "10.1.0.2")
+	w.host.Route("fd99::/32", "fd01::2")
+
+	w.dp.Close(w.ctx)
+	w.options.FirstNodePort, w.options.LastNodePort = 1024+fewSourcePorts, 65535
+	w.start()
+}
+
+// crowdAddress returns the address of the nth of many clients.
+func crowdAddress(n int) string { return fmt.Sprintf("10.99.%d.%d", n/250, 1+n%250) }
+
+func (w *testEnv) dialUDPFrom(from, to string) net.Conn {
+	w.t.Helper()
+	c, err := w.client.Dial(w.ctx, net.Dialer{LocalAddr: &net.UDPAddr{IP: net.ParseIP(from)}}, "udp", to)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return c
+}
+
+// sendFlows starts UDP flows with one datagram each.
+func (w *testEnv) sendFlows(to string, flows int, from func(n int) string) {
+	w.t.Helper()
+	for n := range flows {
+		c := w.dialUDPFrom(from(n), to)
+		w.t.Cleanup(func() { c.Close() })
+		if _, err := c.Write([]byte("?")); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+}
+
+// entries returns the size of the host's conntrack table.
+func (w *testEnv) entries() int {
+	w.t.Helper()
+	n, err := strconv.Atoi(strings.TrimSpace(w.run(w.host, "conntrack", "-C")))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return n
+}
+
+func sortFrontends(f []*lb.Frontend) {
+	slices.SortFunc(f, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
+}
+
+func sortListeners(l []*lb.Listener) {
+	slices.SortFunc(l, func(a, b *lb.Listener) int { return a.Socket.Compare(b.Socket) })
 }
 
 type configBuilder struct {

@@ -38,6 +38,8 @@ type family struct {
 	restricted, sources *nft.Set
 	// counters is separate from the maps, whose elements are replaced when a port changes.
 	counters portcount.Sets
+	// limitedPorts and limitedClients hold the heaviest users of a resource that has run out. See arbiter.
+	limitedPorts, limitedClients *nft.Set
 	// localNodes maps a port with markForKubeProxy to this host's address as a node.
 	localNodes *nft.Set
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
@@ -61,7 +63,7 @@ type layout struct {
 	// reused holds the marks of the entries for which reusedPortChain has just dropped a SYN.
 	reused *nft.Set
 
-	// limited holds the marks of tenants that are at their connection limit.
+	// limited holds the marks of tenants that are at their connection limit while conntrack is nearly full.
 	limited       *nft.Set
 	disableLimits bool
 
@@ -207,6 +209,21 @@ func (l *layout) newFamily(f family) *family {
 		DataType: nft.TypePort,
 		DataLen:  2,
 		Userdata: userdataTypeof(userdataNetData, typeofPort, key...),
+	})
+
+	f.limitedPorts = l.add(&nft.Set{
+		Name:    "limited_ports" + f.Suffix,
+		KeyType: frontend,
+		KeyLen:  length,
+		Timeout: limitTimeout,
+		Counter: true,
+	})
+	f.limitedClients = l.add(&nft.Set{
+		Name:    "limited_clients" + f.Suffix,
+		KeyType: nft.Concat(frontend, f.AddressType),
+		KeyLen:  length + f.AddressLen,
+		Timeout: limitTimeout,
+		Counter: true,
 	})
 
 	f.counters = portcount.NewSets(f.frontends, f.Suffix, portcount.Sent)

@@ -17,11 +17,11 @@ func TestLimiterReportsUsageAndDirectRefusals(t *testing.T) {
 	const capacity = 1000
 	model := newEmptyModel()
 	refused := fakeDirectCounts{}
-	l := newLimiter(Options{}.withDefaults(), model.layout, &connections{}, sharedTable{mu: &sync.Mutex{}, model: model}, refused)
+	l := newLimiter(Options{}.withDefaults(), model.layout, &connections{}, sharedTable{mu: &sync.Mutex{}, model: model}, refused, nil)
 	// After a recent count that blocked no tenant, the limiter does not need the kernel.
 	l.open = map[lb.TenantID]int{"acme": 5}
 	l.counted, l.took = time.Now(), time.Second
-	l.blocked = map[mark]uint64{}
+	l.blocked = map[blockKey]blocked{}
 
 	// The count of package direct is cumulative, so further steps must not add it again.
 	refused["acme"] = direct.TenantCounts{Limited: 3}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"net/netip"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -35,17 +36,18 @@ const (
 
 // limiter enforces the tenants' connection limits. Counting in the rules (ct count) would walk a
 // list for each new connection. Instead, the limiter polls the size of the conntrack table, counts
-// entries by mark when a tenant could be at its limit, and adds that tenant's marks to a set that
-// refuses new connections.
+// entries by mark when a tenant could be at its limit, and adds the users that the arbiter chooses
+// to sets that refuse new connections.
 //
 // The limiter owns these counts. Only the goroutine that calls run accesses them. Other goroutines read
 // the atomic fields.
 type limiter struct {
-	log    *slog.Logger
-	layout *layout
-	table  limitedTable
-	direct directCounter
-	flood  *floodProtection
+	log     *slog.Logger
+	layout  *layout
+	table   limitedTable
+	direct  directCounter
+	flood   *floodProtection
+	arbiter *arbiter
 	// counts is for dumps, and evictions deletes entries while a dump is in progress.
 	counts, evictions *nl.Conn
 	// conntrackMax is Options.ConntrackMax.
@@ -55,23 +57,50 @@ type limiter struct {
 	lastUsage   atomic.Pointer[map[lb.TenantID]dataplane.Usage]
 	sourcePorts atomic.Pointer[sourcePortUsage]
 
+	shortages dataplane.Shortages
+
 	// open holds each tenant's connections at the last count. used is their sum plus the entries of
-	// other programs.
-	open map[lb.TenantID]int
-	used int
+	// other programs, and allOpen the sum alone.
+	open          map[lb.TenantID]int
+	used, allOpen int
 	// counted and took are the end and the CPU time of the last count. lowest is the smallest size of
 	// the table since then.
 	counted time.Time
 	took    time.Duration
 	lowest  int
-	// blocked holds the last counter value of each mark in the set. It is nil until the set is read.
-	blocked map[mark]uint64
+	// heavy is the arbiter's last decision. blocked is the content of the sets, and nil until they are read.
+	heavy      blockList
+	blocked    map[blockKey]blocked
+	refusalLog rate.Sometimes
+}
+
+// blockKey is an element of a set that refuses new connections.
+type blockKey struct {
+	set *nft.Set
+	key string
+}
+
+// blockCause says who is refused. The load balancer has no name if that is a whole tenant, and client is
+// invalid unless it is one client.
+type blockCause struct {
+	loadBalancer lb.ObjectRef
+	client       netip.Prefix
+	resource     string
+}
+
+type blockList map[blockKey]blockCause
+
+// blocked is an element in the kernel, and the last value of its counter.
+type blocked struct {
+	blockCause
+	packets uint64
 }
 
 // limitedTable is what the limiter needs from the main table. sharedTable implements it.
 type limitedTable interface {
 	config() *lb.Config
 	tenantsByMark() map[mark]lb.TenantID
+	owners() map[lb.Socket]lb.FrontendID
 	serves(lb.Socket) bool
 	commit(*change) error
 }
@@ -81,7 +110,7 @@ type directCounter interface {
 	Counts() (tenants map[lb.TenantID]direct.TenantCounts, denied uint64)
 }
 
-func newLimiter(o Options, main *layout, conns *connections, table limitedTable, direct directCounter) *limiter {
+func newLimiter(o Options, main *layout, conns *connections, table limitedTable, direct directCounter, done <-chan struct{}) *limiter {
 	l := &limiter{
 		log:          o.Logger,
 		layout:       main,
@@ -91,6 +120,15 @@ func newLimiter(o Options, main *layout, conns *connections, table limitedTable,
 		counts:       conns.counts,
 		evictions:    conns.evictions,
 		conntrackMax: o.ConntrackMax,
+		refusalLog:   rate.Sometimes{Interval: time.Minute},
+	}
+	l.arbiter = &arbiter{
+		layout:     main,
+		table:      table,
+		counts:     conns.counts,
+		evictions:  conns.evictions,
+		terminator: &terminator{log: o.Logger, conn: conns.evictions, probe: conns.probes.probe, done: done},
+		shortages:  &l.shortages,
 	}
 	l.sourcePorts.Store(&sourcePortUsage{})
 	return l
@@ -100,6 +138,11 @@ var _ dataplane.Limiter = (*Dataplane)(nil)
 
 // Usage implements dataplane.Limiter. Directly forwarded flows count only if their rate limit refuses them.
 func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage { return d.limiter.usage() }
+
+var _ dataplane.ShortageReporter = (*Dataplane)(nil)
+
+// Shortages implements dataplane.ShortageReporter.
+func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.limiter.shortages.Recent() }
 
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
 // another proxy, the host's own connections, which always use this proxy, incomplete handshakes,
@@ -169,53 +212,108 @@ func (l *limiter) step() error {
 	if err != nil {
 		return err
 	}
+	l.arbiter.terminator.reprobe(nil, time.Now(), &scanResult{})
 	return errors.Join(l.flood.step(config, entries), l.limitTenants(config, entries, capacity))
 }
 
-// limitTenants updates the tenants' usage, and blocks those that are at their limit. entries and capacity
-// are the current and the maximum size of the conntrack table.
+// limitTenants updates the tenants' usage, and blocks the heaviest users of those that are at their limit.
+// entries and capacity are the current and the maximum size of the conntrack table.
 func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err error) {
-	// No tenant can be at its share until the table is as full as a lone tenant could make it.
-	crowded := entries >= dataplane.TenantShare(capacity, 0)
-	suspect := crowded || entries >= l.layout.sourcePorts.exhaustedAt()
-	for _, t := range config.Tenants {
-		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
-	}
 	l.lowest = min(l.lowest, entries)
-	pause := max(usageInterval, usagePauseFactor*l.took)
-	switch {
-	case crowded && entries-l.lowest > max((capacity-entries)/4, capacity/100):
-		pause = 0 // The table is filling up.
-	case len(l.blocked) > 0:
-		pause = blockedPauseFactor * l.took
-	case suspect:
-		pause = suspectPauseFactor * l.took
-	}
-	if time.Since(l.counted) >= pause {
-		if err := l.count(capacity, crowded); err != nil {
+	if time.Since(l.counted) >= l.pause(config, entries, capacity) {
+		if err := l.recount(config, entries, capacity); err != nil {
 			return err
 		}
 	}
 
+	usage := l.currentUsage(config, entries, capacity)
+	want := blockList{}
+	maps.Copy(want, l.heavy)
+	// The users that the arbiter admits could fill the rest of the table before the next count.
+	if entries >= capacity-capacity/20 {
+		for m, id := range l.table.tenantsByMark() {
+			if u, known := usage[id]; known && u.Open >= u.Limit {
+				want[blockKey{l.layout.limited, string(markKey(m))}] = blockCause{loadBalancer: lb.ObjectRef{Namespace: string(id)}}
+			}
+		}
+	}
+
+	if l.blocked == nil || len(l.blocked)+len(want) > 0 {
+		err = l.block(want, usage)
+	}
+	l.lastUsage.Store(&usage)
+	return err
+}
+
+// isCrowded reports whether the table is as full as a lone tenant could make it. No tenant can be at its
+// share before that.
+func isCrowded(entries, capacity int) bool { return entries >= dataplane.TenantShare(capacity, 0) }
+
+// pause returns the time from the last count to the next.
+func (l *limiter) pause(config *lb.Config, entries, capacity int) time.Duration {
+	ports := l.layout.sourcePorts
+	suspect := isCrowded(entries, capacity) || entries >= ports.limit()
+	for _, t := range config.Tenants {
+		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
+	}
+
+	// All new entries may have the same target port.
+	growth := entries - l.lowest
+	busiestPath := l.sourcePorts.Load().busiest + growth
+
+	switch {
+	case isCrowded(entries, capacity) && growth > max((capacity-entries)/4, capacity/100):
+		return 0 // The table is filling up.
+	case busiestPath >= ports.exhaustedAt() && growth > ports.size()/100:
+		return evictionPauseFactor * l.took
+	case len(l.blocked) > 0, busiestPath >= ports.limit():
+		return blockedPauseFactor * l.took
+	case suspect:
+		return suspectPauseFactor * l.took
+	}
+	return max(usageInterval, usagePauseFactor*l.took)
+}
+
+// currentUsage returns the usage at the last count, with the limits of config.
+func (l *limiter) currentUsage(config *lb.Config, entries, capacity int) map[lb.TenantID]dataplane.Usage {
 	var previous map[lb.TenantID]dataplane.Usage
 	if last := l.lastUsage.Load(); last != nil {
 		previous = *last
 	}
-	usage, atLimit := make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
+
+	usage := make(map[lb.TenantID]dataplane.Usage, len(config.Tenants))
 	for id, t := range config.Tenants {
-		open := min(l.open[id], entries) // The count may be outdated.
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
 		share := max(dataplane.TenantShare(capacity, l.used-l.open[id]), capacity/100)
-		limit := dataplane.ConnectionLimit(t.Limits, share)
-		usage[id] = dataplane.Usage{Open: open, Limit: limit, Rejected: previous[id].Rejected}
-		if open >= limit {
-			atLimit[id] = true
-		}
+		u := previous[id]
+		u.Open = min(l.open[id], entries) // The count may be outdated.
+		u.Limit = dataplane.ConnectionLimit(t.Limits, share)
+		usage[id] = u
 	}
-	if l.blocked == nil || len(l.blocked)+len(atLimit) > 0 {
-		err = l.block(atLimit, usage)
+	return usage
+}
+
+// recount counts the entries, and lets the arbiter settle the resources that have run out.
+func (l *limiter) recount(config *lb.Config, entries, capacity int) error {
+	began := threadCPUTime()
+	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
+	tenants := l.table.tenantsByMark()
+	ports, err := l.count(tenants, capacity, isCrowded(entries, capacity))
+	if err != nil {
+		return err
 	}
-	l.lastUsage.Store(&usage)
+
+	overflow := l.allOpen - (capacity - capacity/10)
+	excesses := l.arbiter.excesses(l.currentUsage(config, l.lowest, capacity), overflow)
+	heavy, err := l.arbiter.settle(excesses, ports)
+	if err != nil {
+		return err
+	}
+	l.heavy = heavy
+	l.sourcePorts.Store(ports.usage(tenants))
+
+	entries, _, err = l.tableSize()
+	l.lowest = min(l.lowest, entries)
 	return err
 }
 
@@ -238,10 +336,8 @@ func (l *limiter) tableSize() (entries, capacity int, err error) {
 // count counts each tenant's open connections. Closed connections do not count, but their entries
 // take up space, so in a crowded table a tenant keeps only enough of them to fill a twentieth.
 // Incomplete handshakes do not count either, because anyone can forge them. floodProtection limits those.
-func (l *limiter) count(capacity int, crowded bool) error {
-	began := threadCPUTime()
-	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
-	tenants, open, closed := l.table.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
+func (l *limiter) count(tenants map[mark]lb.TenantID, capacity int, crowded bool) (sourcePortCounter, error) {
+	open, closed := map[lb.TenantID]int{}, map[lb.TenantID]int{}
 	var allOpen, allClosed int
 	ports := sourcePortCounter{}
 	err := dumpFlows(l.counts, markBase, markMask, func(f *flow) {
@@ -258,42 +354,83 @@ func (l *limiter) count(capacity int, crowded bool) error {
 		}
 	})
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
-		return fmt.Errorf("listing conntrack entries: %w", err)
+		return nil, fmt.Errorf("listing conntrack entries: %w", err)
 	}
-	l.sourcePorts.Store(ports.usage(tenants))
 
 	l.lowest, _, err = l.tableSize()
 	// Other programs count for at most half of the table, so that a flood of the host's own addresses
 	// does not block every tenant.
 	l.open, l.used = open, allOpen+min(max(l.lowest-allOpen-allClosed, 0), capacity/2)
-	return err
+	l.allOpen = allOpen
+	return ports, err
 }
 
-// block makes the set contain the marks of the given tenants, and adds the connections that the set
-// has refused to usage.
-func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]dataplane.Usage) error {
-	have := map[mark]nft.Element{}
-	if err := l.layout.table.Elements(l.counts, l.layout.limited, func(e nft.Element) { have[markOf(e.Key)] = e }); err != nil {
-		return fmt.Errorf("reading set %s: %w", l.layout.limited.Name, err)
-	}
-	tenants, c, blocked := l.table.tenantsByMark(), newChange(l.layout), map[mark]uint64{}
-	for m, e := range have {
-		if u, ok := usage[tenants[m]]; ok {
-			u.Rejected += e.Packets - min(l.blocked[m], e.Packets)
-			usage[tenants[m]] = u
-		}
-		blocked[m] = e.Packets
-		if !atLimit[tenants[m]] || e.Expires < limitTimeout/2 {
-			c.delete(l.layout.limited, owner{}, markKey(m))
-			delete(have, m)
+// block makes the sets contain want, and adds the connections that they have refused to usage.
+func (l *limiter) block(want blockList, usage map[lb.TenantID]dataplane.Usage) error {
+	have := map[blockKey]nft.Element{}
+	v4, v6 := l.layout.v4, l.layout.v6
+	for _, s := range []*nft.Set{l.layout.limited, v4.limitedPorts, v4.limitedClients, v6.limitedPorts, v6.limitedClients} {
+		if err := l.layout.table.Elements(l.counts, s, func(e nft.Element) { have[blockKey{s, string(e.Key)}] = e }); err != nil {
+			return fmt.Errorf("reading set %s: %w", s.Name, err)
 		}
 	}
-	for m, id := range tenants {
-		if _, ok := have[m]; !ok && atLimit[id] {
-			c.add(l.layout.limited, owner{}, markKey(m), nil, "")
-			blocked[m] = 0
+
+	c, next := newChange(l.layout), map[blockKey]blocked{}
+	for k, e := range have {
+		previous := l.blocked[k]
+		if e.Packets > previous.packets {
+			l.countRefusals(previous.blockCause, e.Packets-previous.packets, usage)
+		}
+		if cause, isWanted := want[k]; isWanted && e.Expires >= limitTimeout/2 {
+			next[k] = blocked{blockCause: cause, packets: e.Packets}
+		} else {
+			c.delete(k.set, owner{}, []byte(k.key))
 		}
 	}
-	l.blocked = blocked
-	return l.table.commit(c)
+	for k, cause := range want {
+		if _, stays := next[k]; !stays {
+			c.add(k.set, owner{}, []byte(k.key), nil, "")
+			next[k] = blocked{blockCause: cause}
+		}
+	}
+
+	if err := l.table.commit(c); err != nil {
+		l.keepCounters(have)
+		return err
+	}
+	l.blocked = next
+	return nil
+}
+
+// keepCounters records the counters of elements that a failed transaction has left in place.
+func (l *limiter) keepCounters(have map[blockKey]nft.Element) {
+	for k, previous := range l.blocked {
+		previous.packets = have[k].Packets
+		l.blocked[k] = previous
+	}
+}
+
+func (l *limiter) countRefusals(cause blockCause, refusals uint64, usage map[lb.TenantID]dataplane.Usage) {
+	tenant := lb.TenantID(cause.loadBalancer.Namespace)
+	u, known := usage[tenant]
+	if !known {
+		return
+	}
+
+	u.Rejected += refusals
+	if cause.loadBalancer.Name != "" {
+		u.Selective += refusals
+		l.shortages.Record(cause.loadBalancer)
+		l.refusalLog.Do(func() { l.logRefusal(cause) })
+	}
+	usage[tenant] = u
+}
+
+func (l *limiter) logRefusal(cause blockCause) {
+	clients := "all"
+	if cause.client.IsValid() {
+		clients = cause.client.String()
+	}
+	l.log.Warn("refusing new connections of the heaviest user of a resource that has run out", "resource", cause.resource,
+		"namespace", cause.loadBalancer.Namespace, "loadBalancer", cause.loadBalancer.Name, "clients", clients)
 }

@@ -5,8 +5,6 @@ package nftables_test
 import (
 	"io"
 	"net"
-	"strconv"
-	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -32,10 +30,7 @@ func TestTenantCannotFillConntrack(t *testing.T) {
 		io.Copy(io.Discard, s)
 		s.Close()
 	}
-	w.eventually("entries of closed connections are deleted", func() bool {
-		n, err := strconv.Atoi(strings.TrimSpace(w.run(w.host, "conntrack", "-C")))
-		return err == nil && n < capacity
-	})
+	w.eventually("entries of closed connections are deleted", func() bool { return w.entries() < capacity })
 
 	open := w.mustDial("", vip)
 	for range capacity * 4 / 5 {

@@ -94,7 +94,7 @@ func New(o Options) (*Dataplane, error) {
 	d.drains = newDrainTracker(d.model.vips, d.changed)
 	d.addresses = newHostAddresses(o, conns.ns.do, d.model.vips)
 
-	d.limiter = newLimiter(o, l, conns, sharedTable{mu: &d.mu, model: d.model, kernel: d.kernel}, d.direct)
+	d.limiter = newLimiter(o, l, conns, sharedTable{mu: &d.mu, model: d.model, kernel: d.kernel}, d.direct, d.done)
 	d.terminator = &terminator{log: o.Logger, conn: conns.flows, probe: conns.probes.probe, done: d.done}
 	d.counters = &counterReader{layout: l, conn: conns.counters, directSamples: d.direct.Samples}
 	// This comes last, because a scrape can begin as soon as the metrics are registered.

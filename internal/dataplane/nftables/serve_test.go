@@ -4,20 +4,11 @@ package nftables_test
 
 import (
 	"errors"
-	"slices"
 	"syscall"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 )
-
-func sortFrontends(f []*lb.Frontend) {
-	slices.SortFunc(f, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
-}
-
-func sortListeners(l []*lb.Listener) {
-	slices.SortFunc(l, func(a, b *lb.Listener) int { return a.Socket.Compare(b.Socket) })
-}
 
 const vip = "198.18.0.1:80"
 

@@ -31,6 +31,17 @@ func (t sharedTable) tenantsByMark() map[mark]lb.TenantID {
 	return out
 }
 
+// owners returns the load balancer port that uses each socket.
+func (t sharedTable) owners() map[lb.Socket]lb.FrontendID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	out := make(map[lb.Socket]lb.FrontendID, len(t.model.sockets))
+	for at, s := range t.model.sockets {
+		out[at] = s.frontend()
+	}
+	return out
+}
+
 // serves reports whether a load balancer uses the port.
 func (t sharedTable) serves(at lb.Socket) bool {
 	t.mu.Lock()

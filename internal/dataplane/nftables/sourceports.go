@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
@@ -32,6 +33,12 @@ func (r sourcePortRanges) size() int { return r.below + r.above }
 // exhaustedAt returns the usage at which new connections begin to fail, because the kernel tries only a
 // limited number of ports for each.
 func (r sourcePortRanges) exhaustedAt() int { return r.size() * 9 / 10 }
+
+// limit returns the usage at which the heaviest clients are refused.
+func (r sourcePortRanges) limit() int { return dataplane.TenantShare(r.size(), 0) }
+
+// ceiling returns the usage above which entries are deleted. It leaves room until the next count.
+func (r sourcePortRanges) ceiling() int { return (r.limit() + r.exhaustedAt()) / 2 }
 
 // sourcePortChain masquerades a connection. A rule can name only one range of ports, so a hash divides the
 // connections in proportion to the two. The client's own port cannot decide, because most use the upper range.
@@ -63,33 +70,49 @@ type targetPath struct {
 	target   netip.AddrPort
 }
 
+// path returns the zero value if the connection is not masqueraded.
+func (f *flow) path() targetPath {
+	source := f.replyDestination.Addr()
+	if source == f.client.Addr() {
+		return targetPath{}
+	}
+	return targetPath{protocol: f.protocol, source: source, target: f.replySource}
+}
+
 // sourcePortCounter counts the source ports that conntrack entries use.
 type sourcePortCounter map[targetPath]*pathUsage
 
 type pathUsage struct {
-	ports int
+	// open is the part of ports that open connections use.
+	ports, open int
+	// isShared is true if the arbiter keeps room by refusing a few heavy clients.
+	isShared bool
 	// marks identifies the slot tables whose connections take the path.
 	marks map[mark]bool
 }
 
 // add counts an entry. The entry of a closed connection keeps its port until it expires.
 func (c sourcePortCounter) add(f *flow) {
-	source := f.replyDestination.Addr()
-	if source == f.client.Addr() {
-		return // The connection is not masqueraded.
+	path := f.path()
+	if path == (targetPath{}) {
+		return
 	}
 
-	path := targetPath{protocol: f.protocol, source: source, target: f.replySource}
 	if c[path] == nil {
 		c[path] = &pathUsage{marks: map[mark]bool{}}
 	}
 	c[path].ports++
+	if f.isOpen() {
+		c[path].open++
+	}
 	c[path].marks[f.mark.withoutState()] = true
 }
 
 // sourcePortUsage holds the number of source ports in use toward the busiest target port of each slot
-// table and each tenant.
+// table, of each tenant and of all. byMark omits the ports that a few clients hold, because those clients
+// must not move an address.
 type sourcePortUsage struct {
+	busiest  int
 	byMark   map[mark]int
 	byTenant map[lb.TenantID]int
 }
@@ -97,8 +120,11 @@ type sourcePortUsage struct {
 func (c sourcePortCounter) usage(tenants map[mark]lb.TenantID) *sourcePortUsage {
 	u := &sourcePortUsage{byMark: map[mark]int{}, byTenant: map[lb.TenantID]int{}}
 	for _, path := range c {
+		u.busiest = max(u.busiest, path.ports)
 		for m := range path.marks {
-			u.byMark[m] = max(u.byMark[m], path.ports)
+			if !path.isShared {
+				u.byMark[m] = max(u.byMark[m], path.ports)
+			}
 			if tenant, known := tenants[m]; known {
 				u.byTenant[tenant] = max(u.byTenant[tenant], path.ports)
 			}

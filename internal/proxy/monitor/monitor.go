@@ -65,6 +65,7 @@ type Evidence struct {
 	Handshakes dataplane.HandshakeCounter
 	Dials      dataplane.DialCounter
 	Limits     dataplane.Limiter
+	Shortages  dataplane.ShortageReporter
 }
 
 // EvidenceOf returns the Evidence of a layer 4 data plane.
@@ -74,6 +75,7 @@ func EvidenceOf(d dataplane.Dataplane) (e Evidence) {
 	e.Handshakes, _ = d.(dataplane.HandshakeCounter)
 	e.Dials, _ = d.(dataplane.DialCounter)
 	e.Limits, _ = d.(dataplane.Limiter)
+	e.Shortages, _ = d.(dataplane.ShortageReporter)
 	return e
 }
 

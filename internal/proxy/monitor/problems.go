@@ -20,9 +20,11 @@ const (
 	// kube-proxy and Pods normally need after a Service is created or rolled out.
 	failureGrace = 20 * time.Second
 	// limitHold is how long a tenant is reported as limited after its last refused connection.
-	limitHold = time.Minute
+	limitHold = dataplane.ShortageHold
 
-	limitMessage  = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
+	limitMessage    = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
+	shortageMessage = "refuses or closes connections of this load balancer, or of its heaviest clients, because they hold the " +
+		"largest part of this cluster's connection limit or of the source ports toward a target"
 	slowedMessage = "failures take longer to detect because your load balancers together exceed their quota of " +
 		"health checks per second; ask the hub administrator to raise it"
 )
@@ -50,6 +52,7 @@ type diagnosis struct {
 	targetFailures  map[dataplane.PoolRef]string
 
 	layer4Limited, httpLimited map[lb.TenantID]time.Time
+	shortages                  map[lb.ObjectRef]bool
 	connectorLimited           map[netip.AddrPort]bool
 	traffic                    traffic
 	// lostPorts holds the ports that fail the path test, and unansweredPorts those that also fail on the peer.
@@ -93,6 +96,9 @@ func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 func (m *Monitor) startRound() *lb.Config {
 	d := &m.diagnosis
 	d.round++
+	if reporter := m.options.Layer4.Shortages; reporter != nil {
+		d.shortages = reporter.Shortages()
+	}
 
 	m.updateMu.Lock()
 	m.mu.Lock()
@@ -282,7 +288,7 @@ func (d *diagnosis) frontendFailure(tenant lb.TenantID, f *lb.Frontend) failure 
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}
 		returnPath := d.returnPathFailure(ref, f)
 		last = cmp.Or(kernelFailure(d.faults[ref], f), d.connectorFailure(ref), d.lastingFailure(ref), returnPath,
-			limitFailure(d.layer4Limited[tenant]), d.blockedFailure(ref, f))
+			d.shortageFailure(f), limitFailure(d.layer4Limited[tenant]), d.blockedFailure(ref, f))
 		anyWorks = anyWorks || last.reason == ""
 		ofTarget = cmp.Or(ofTarget, returnPath)
 	}
@@ -342,6 +348,13 @@ func (d *diagnosis) blockedFailure(ref dataplane.PoolRef, f *lb.Frontend) failur
 		"and a peer cannot connect through port %d, although a target passes its health check", f.ID.Port)
 }
 
+func (d *diagnosis) shortageFailure(f *lb.Frontend) failure {
+	if !d.shortages[lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer}] {
+		return failure{}
+	}
+	return failure{reason: clusterv1.ReasonConnectionLimitReached, message: shortageMessage}
+}
+
 func limitFailure(lastRefusal time.Time) failure {
 	if lastRefusal.IsZero() {
 		return failure{}
@@ -357,11 +370,11 @@ type refusals struct {
 	limited map[lb.TenantID]time.Time
 }
 
-// update records the tenants whose connections were refused since the last read.
+// update records the tenants whose connections were refused since the last read, whichever load balancer they were for.
 func (r *refusals) update(usage map[lb.TenantID]dataplane.Usage, now time.Time) {
 	limited := map[lb.TenantID]time.Time{}
 	for id, u := range usage {
-		if u.Rejected > r.usage[id].Rejected {
+		if last := r.usage[id]; u.Rejected-u.Selective > last.Rejected-last.Selective {
 			limited[id] = now
 		} else if at, ok := r.limited[id]; ok && now.Sub(at) < limitHold {
 			limited[id] = at

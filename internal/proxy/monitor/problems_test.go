@@ -299,3 +299,32 @@ func TestFullConnectorIsReportedOnlyForTheServiceThatPays(t *testing.T) {
 		}
 	})
 }
+
+// selectiveDataplane has refused a connection to the LoadBalancer "noisy" of the tenant "shop".
+type selectiveDataplane struct{}
+
+func (selectiveDataplane) Usage() map[lb.TenantID]dataplane.Usage {
+	return map[lb.TenantID]dataplane.Usage{"shop": {Rejected: 1, Selective: 1}}
+}
+
+func (selectiveDataplane) Shortages() map[lb.ObjectRef]bool {
+	return map[lb.ObjectRef]bool{{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "noisy"}: true}
+}
+
+func TestShortageIsReportedOnlyForTheLoadBalancerThatPays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := twoNodeConfig(lb.ForwardNAT)
+		shop := config.Tenants["shop"]
+		noisy := *shop.Frontends[0]
+		noisy.ID.LoadBalancer, noisy.ID.Port = "noisy", 81
+		shop.Frontends = append(shop.Frontends, &noisy)
+		layer4 := Evidence{Limits: selectiveDataplane{}, Shortages: selectiveDataplane{}}
+		m := New(Options{Layer4: layer4, Probe: func(lb.Probe) error { return nil }})
+
+		problems := round(m, config)
+		want := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "noisy"}
+		if len(problems) != 1 || problems[want].Reason != clusterv1.ReasonConnectionLimitReached {
+			t.Errorf("got %+v, want only ConnectionLimitReached for %v", problems, want)
+		}
+	})
+}
