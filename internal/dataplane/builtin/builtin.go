@@ -35,6 +35,8 @@ type Dataplane struct {
 	// flows counts all UDP flows. tenantFlows maps each lb.TenantID to its *tenantFlows.
 	flows       atomic.Int64
 	tenantFlows sync.Map
+	// maxFlows is Options.MaxFlows, or less if the host has fewer local ports.
+	maxFlows int64
 	// counters maps the *portCounters of each port that has had a client to its telemetry.Series.
 	// configured is true after the first Apply.
 	counters   sync.Map
@@ -78,6 +80,7 @@ func New(o Options) *Dataplane {
 		exhaustionLog:   rate.Sometimes{Interval: time.Minute},
 		acceptErrorLog:  rate.Sometimes{Interval: time.Minute},
 		opts:            o,
+		maxFlows:        int64(min(o.MaxFlows, localPortLimit())),
 		log:             o.Logger,
 		metrics:         newMetrics(o.Registerer),
 		penalties:       newPenalties(),

@@ -26,13 +26,9 @@ type conn struct {
 }
 
 // serve proxies an accepted connection until it ends.
-func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
+func (d *Dataplane) serve(l *listener, c *conn) {
 	defer d.running.Done()
-	client, err := newSock(fd)
-	if err != nil {
-		return
-	}
-	c := &conn{client: client, from: unmapClient(from)}
+	client := c.client
 	c.frontendLink.session, c.targetLink.session = c, c
 	c.front = d.admit(l, c.from, &c.frontendLink)
 	if c.front == nil {

@@ -37,7 +37,8 @@
 // on a draining target until the drain ends. The flows of a retired frontend end at once.
 //
 // A datagram is dropped if it has no frontend or target, comes from outside Sources, or cannot be
-// sent without blocking. At the flow limit, a new flow evicts an idle one.
+// sent without blocking. At the flow limit, a new flow evicts an idle one, preferably of a client
+// that has many.
 //
 // # Host addresses
 //

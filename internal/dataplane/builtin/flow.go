@@ -23,6 +23,10 @@ type flow struct {
 	target                   *target
 	frontendLink, targetLink link
 
+	ticket ticket
+	// siblings counts the flows that the same client has at the socket, including this one.
+	siblings *atomic.Int64
+
 	upstream *os.File
 	raw      syscall.RawConn
 	// lastActive is the time of the last datagram in either direction.
@@ -191,8 +195,8 @@ func (d *Dataplane) relayReplies(f *flow) {
 	}
 	defer func() {
 		f.abort()
-		f.socket.flowEnded()
-		d.limiter.release(f.front.id.Tenant, flowCost())
+		f.socket.flowEnded(f)
+		d.limiter.leave(&f.ticket)
 		d.flows.Add(-1)
 		d.flowsOf(f.front.id.Tenant).remove(f)
 		f.front.metrics.flows.Dec()

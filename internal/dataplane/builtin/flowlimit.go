@@ -1,10 +1,12 @@
 package builtin
 
 import (
-	"math"
+	"fmt"
+	"os"
 	"sync"
 	"sync/atomic"
 
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -39,12 +41,11 @@ func (t *tenantFlows) remove(f *flow) {
 	delete(t.flows, f)
 }
 
-// evictionCandidate returns the longest-idle flow of a random sample, or nil if there is no open
-// flow.
+// evictionCandidate chooses from a random sample. It returns nil if there is no open flow.
 func (t *tenantFlows) evictionCandidate() *flow {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var q idleSampler
+	var q evictionSampler
 	for f := range t.flows { // Map iteration order randomizes the sample.
 		if q.sample(f) {
 			break
@@ -56,7 +57,7 @@ func (t *tenantFlows) evictionCandidate() *flow {
 func (u *udpSocket) evictionCandidate() *flow {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	var q idleSampler
+	var q evictionSampler
 	for _, f := range u.flows { // Map iteration order randomizes the sample.
 		if q.sample(f) {
 			break
@@ -65,25 +66,39 @@ func (u *udpSocket) evictionCandidate() *flow {
 	return q.flow
 }
 
-// idleSampler finds the longest-idle flow in a sample.
-type idleSampler struct {
-	flow  *flow
-	since int64
-	seen  int
+// evictionSampler finds the flow to evict in a sample: the longest-idle one of the heaviest client.
+type evictionSampler struct {
+	flow *flow
+	// weight is the number of flows of the client, or 0 for a light client.
+	weight, lastActive int64
+	seen               int
 }
 
-func (q *idleSampler) sample(f *flow) bool {
+// sample returns true once the sample is complete.
+func (q *evictionSampler) sample(f *flow) bool {
 	if f.closed.Load() {
 		return false
 	}
-	if q.flow == nil {
-		q.since = math.MaxInt64
+
+	weight, lastActive := f.siblings.Load(), f.lastActive.Load()
+	if weight <= fairshare.LightClient {
+		weight = 0
 	}
-	if lastActive := f.lastActive.Load(); lastActive < q.since {
-		q.flow, q.since = f, lastActive
+	if q.flow == nil || weight > q.weight || weight == q.weight && lastActive < q.lastActive {
+		q.flow, q.weight, q.lastActive = f, weight, lastActive
 	}
 	q.seen++
 	return q.seen == evictionSampleSize
+}
+
+// localPortLimit returns how many flows leave a quarter of the host's ephemeral ports to other sockets. Each
+// flow takes one, whichever target it has.
+func localPortLimit() int {
+	first, last := 32768, 60999 // Linux's default
+	if text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
+		_, _ = fmt.Sscan(string(text), &first, &last)
+	}
+	return (last - first + 1) * 3 / 4
 }
 
 func (d *Dataplane) flowsOf(t lb.TenantID) *tenantFlows {
@@ -121,7 +136,7 @@ func (d *Dataplane) ensureFlowCapacity(u *udpSocket, t lb.TenantID) bool {
 		victim = u.evictionCandidate()
 	case tenant.n.Load() >= int64(max(d.opts.MaxFlows/tenantFlowDivisor, 1)):
 		victim = tenant.evictionCandidate()
-	case d.flows.Load() >= int64(d.opts.MaxFlows):
+	case d.flows.Load() >= d.maxFlows:
 		if busiest := d.busiestTenant(); busiest != nil {
 			victim = busiest.evictionCandidate()
 		}

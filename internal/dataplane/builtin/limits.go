@@ -2,9 +2,12 @@ package builtin
 
 import (
 	"math"
+	"net/netip"
+	"slices"
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
@@ -36,13 +39,38 @@ type tenantUsage struct {
 	rejected uint64
 }
 
+// holder is one level of a path in limiter.sessions: a tenant, a load balancer or a client.
+type holder struct {
+	name   string
+	client netip.Prefix
+}
+
+// ticket is what a connection or flow holds of its tenant's limits.
+type ticket struct {
+	session session
+	port    lb.FrontendID
+	cost    cost
+	// entry is nil unless the cost is charged. limiter.mu guards it.
+	entry *fairshare.Entry[holder, *ticket]
+}
+
+func (t *ticket) path() []holder {
+	return []holder{{name: string(t.port.Tenant)}, {name: t.port.LoadBalancer}, {client: fairshare.Client(t.session.clientAddr())}}
+}
+
+func (t *ticket) loadBalancer() lb.ObjectRef {
+	return lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(t.port.Tenant), Name: t.port.LoadBalancer}
+}
+
 // limiter shares file descriptors among tenants and enforces their connection quotas.
 type limiter struct {
-	disabled bool
+	disabled  bool
+	shortages dataplane.Shortages
 
 	mu                          sync.Mutex
 	capacity, files, admissions int
 	tenants                     map[lb.TenantID]tenantUsage
+	sessions                    fairshare.Ledger[holder, *ticket]
 }
 
 func (l *limiter) apply(changes []lb.LimitsChange) {
@@ -62,18 +90,101 @@ func (l *limiter) acquire(id lb.TenantID, c cost) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if !l.fitsLocked(id, c) {
+		return false
+	}
+	l.storeLocked(id, l.tenants[id], c)
+	return true
+}
+
+func (l *limiter) fitsLocked(id lb.TenantID, c cost) bool {
 	if l.admissions%fileLimitRefresh == 0 {
 		l.capacity, _ = fileBudget()
 	}
 	l.admissions++
 	t := l.tenants[id]
-	ok := c.files <= l.freeLocked(t) && (c.connections == 0 || t.connections < dataplane.ConnectionLimit(t.limits, math.MaxInt))
-	if !ok {
-		t.rejected += uint64(c.connections)
-		c = cost{}
+	return c.files <= l.freeLocked(t) && (c.connections == 0 || t.connections < dataplane.ConnectionLimit(t.limits, math.MaxInt))
+}
+
+// admit charges a connection or flow to its tenant until leave is called. If the tenant is at its limit, admit
+// aborts the sessions of a heavier load balancer or client to make room, or else returns false.
+func (l *limiter) admit(t *ticket) bool {
+	if l.disabled {
+		return true
 	}
-	l.storeLocked(id, t, c)
-	return ok
+	losers, admitted := l.exchange(t)
+	for _, loser := range losers {
+		loser.session.abort()
+	}
+	return admitted
+}
+
+func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	id, path := t.port.Tenant, t.path()
+
+	var missingFiles int
+	if !l.fitsLocked(id, t.cost) {
+		missingFiles = t.cost.files
+	}
+	for missingFiles > 0 {
+		loser := l.payerLocked(path)
+		if loser == nil {
+			l.recordLossLocked(t)
+			return losers, false
+		}
+		l.recordLossLocked(loser)
+		l.leaveLocked(loser)
+		losers = append(losers, loser)
+		missingFiles -= loser.cost.files
+	}
+
+	l.storeLocked(id, l.tenants[id], t.cost)
+	t.entry = l.sessions.Add(t, 1, path...)
+	return losers, true
+}
+
+// payerLocked returns the newest session of the tenant's heaviest user, or nil if the newcomer must be refused.
+// A crowd of light clients keeps its sessions when more of them arrive at the same load balancer.
+func (l *limiter) payerLocked(newcomer []holder) *ticket {
+	const tenantLevels, loadBalancerLevels = 1, 2
+	payer := l.sessions.Payer(tenantLevels, newcomer...).Newest()
+	if payer == nil {
+		return nil
+	}
+
+	path := payer.Item.path()
+	if slices.Equal(path[:loadBalancerLevels], newcomer[:loadBalancerLevels]) && l.sessions.Held(path...) <= fairshare.LightClient {
+		return nil
+	}
+	return payer.Item
+}
+
+func (l *limiter) recordLossLocked(t *ticket) {
+	usage := l.tenants[t.port.Tenant]
+	usage.rejected++
+	l.storeLocked(t.port.Tenant, usage, cost{})
+	l.shortages.Record(t.loadBalancer())
+}
+
+// leave does nothing if the session has already made room for another.
+func (l *limiter) leave(t *ticket) {
+	if l.disabled {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.leaveLocked(t)
+}
+
+func (l *limiter) leaveLocked(t *ticket) {
+	if t.entry == nil {
+		return
+	}
+	t.entry.Remove()
+	t.entry = nil
+	l.storeLocked(t.port.Tenant, l.tenants[t.port.Tenant], cost{-t.cost.files, -t.cost.connections})
 }
 
 // charge charges c to a tenant regardless of its limits.
@@ -116,10 +227,20 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	out := make(map[lb.TenantID]dataplane.Usage, len(l.tenants))
 	for id, t := range l.tenants {
 		share := max(t.connections+l.freeLocked(t)/connCost().files, 0)
-		out[id] = dataplane.Usage{Open: t.connections, Limit: dataplane.ConnectionLimit(t.limits, share), Rejected: t.rejected}
+		out[id] = dataplane.Usage{
+			Open:      t.connections,
+			Limit:     dataplane.ConnectionLimit(t.limits, share),
+			Rejected:  t.rejected,
+			Selective: t.rejected,
+		}
 	}
 	return out
 }
+
+var _ dataplane.ShortageReporter = (*Dataplane)(nil)
+
+// Shortages implements dataplane.ShortageReporter.
+func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.limiter.shortages.Recent() }
 
 // CountConnections implements dataplane.ConnectionCounter. It includes UDP flows until they expire, except
 // those of tunnels, which never do and which continue on another proxy.
@@ -146,18 +267,34 @@ func (d *Dataplane) openWithinLimit(l *listener, id lb.TenantID) error {
 // serveWithinLimit starts serving an accepted connection, or resets it if its tenant is at its limit.
 // It runs in the accept loop, so that refused connections cannot pile up.
 func (d *Dataplane) serveWithinLimit(l *listener, fd int, from unix.Sockaddr) {
-	f := l.front.Load()
-	if f == nil || !d.limiter.acquire(f.ID.Tenant, connCost()) {
-		if f != nil {
-			d.countersOf(f).refuse()
-		}
-		unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
-		unix.Close(fd)
+	client, err := newSock(fd)
+	if err != nil {
 		return
 	}
+	f := l.front.Load()
+	if f == nil {
+		client.reset()
+		return
+	}
+
+	c := &conn{client: client, from: unmapClient(addrPortOf(from))}
+	t := &ticket{session: c, port: f.ID, cost: connCost()}
+	// A client outside the source ranges must not displace another.
+	if !f.AllowsClient(c.from.Addr()) {
+		d.metrics.reject(f.ID.Tenant, notAllowed)
+		d.countersOf(f).refuse()
+		client.reset()
+		return
+	}
+	if !d.limiter.admit(t) {
+		d.countersOf(f).refuse()
+		client.reset()
+		return
+	}
+
 	d.running.Add(1)
 	go func() {
-		d.serve(l, fd, addrPortOf(from))
-		d.limiter.release(f.ID.Tenant, connCost())
+		d.serve(l, c)
+		d.limiter.leave(t)
 	}()
 }

@@ -1,6 +1,9 @@
 package builtin
 
 import (
+	"fmt"
+	"net/netip"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -49,4 +52,56 @@ func TestTenantCannotUseAllFiles(t *testing.T) {
 	}
 	p.apply(services[:2]...)
 	poll.True(t, testTimeout, "the noisy tenant is served again", noisyConnects)
+}
+
+// fakeSession only records that it was aborted.
+type fakeSession struct {
+	session
+	client  netip.Addr
+	aborted bool
+}
+
+func (s *fakeSession) clientAddr() netip.Addr { return s.client }
+func (s *fakeSession) abort()                 { s.aborted = true }
+
+func TestHeaviestUserMakesRoomAtTenantLimit(t *testing.T) {
+	const quota = 40
+	for name, c := range map[string]struct {
+		// noisy is the format of the noisy clients' addresses.
+		noisy, loadBalancer, client string
+		admitted                    bool
+	}{
+		"the heavy client":            {noisy: "2001:db8::%d", loadBalancer: "web", client: "2001:db8::ffff"},
+		"another client":              {noisy: "2001:db8::%d", loadBalancer: "web", client: "2001:db8:0:1::1", admitted: true},
+		"another client of the crowd": {noisy: "192.0.2.%d", loadBalancer: "web", client: "198.51.100.1"},
+		"another load balancer":       {noisy: "192.0.2.%d", loadBalancer: "dns", client: "192.0.2.1", admitted: true},
+	} {
+		l := &limiter{tenants: map[lb.TenantID]tenantUsage{"shop": {limits: lb.Limits{Connections: quota}}}}
+		newTicket := func(loadBalancer, client string) *ticket {
+			port := lb.FrontendID{Tenant: "shop", LoadBalancer: loadBalancer}
+			return &ticket{session: &fakeSession{client: netip.MustParseAddr(client)}, port: port, cost: connCost()}
+		}
+		var noisy []*ticket
+		for i := range quota {
+			noisy = append(noisy, newTicket("web", fmt.Sprintf(c.noisy, i+1)))
+			l.admit(noisy[i])
+		}
+
+		newcomer := newTicket(c.loadBalancer, c.client)
+		admitted := l.admit(newcomer)
+		displaced := slices.ContainsFunc(noisy, func(t *ticket) bool { return t.session.(*fakeSession).aborted })
+		if open := l.tenants["shop"].connections; admitted != c.admitted || displaced != c.admitted || open != quota {
+			t.Errorf("%s: admitted: %t, displaced another: %t, open: %d", name, admitted, displaced, open)
+		}
+		if got := l.shortages.Recent(); len(got) != 1 || !got[noisy[0].loadBalancer()] {
+			t.Errorf("%s: got shortages of %v", name, got)
+		}
+
+		for _, each := range append(noisy, newcomer) {
+			l.leave(each)
+		}
+		if l.files != 0 || l.sessions.Held() != 0 {
+			t.Errorf("%s: %d files are still charged", name, l.files)
+		}
+	}
 }

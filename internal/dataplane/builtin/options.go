@@ -37,7 +37,7 @@ type Options struct {
 	TableSize int
 	// MaxFlows limits the total number of UDP flows. One frontend may use a quarter of the limit and
 	// one tenant half. It defaults to DefaultMaxFlows or a quarter of the open file limit, whichever
-	// is lower.
+	// is lower. Flows never take more than three quarters of the host's ephemeral ports.
 	MaxFlows int
 	// DisableLimits turns off the per-tenant connection limits, so that benchmarks can measure their cost.
 	DisableLimits bool

@@ -5,8 +5,11 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 )
 
 const (
@@ -33,6 +36,8 @@ type udpSocket struct {
 
 	mu    sync.Mutex
 	flows map[netip.AddrPort]*flow
+	// clients counts the live flows of each fairshare.Client.
+	clients map[netip.Prefix]*atomic.Int64
 	// live counts the flows that may still send replies from this socket.
 	live     int
 	draining bool // the listener was removed, so close the socket when its last flow ends
@@ -41,7 +46,13 @@ type udpSocket struct {
 
 func (d *Dataplane) newUDPSocket(l *listener, conn *net.UDPConn) *udpSocket {
 	conn.SetReadBuffer(receiveBuffer) // Best effort: a smaller buffer also works.
-	u := &udpSocket{l: l, conn: conn, max: max(d.opts.MaxFlows/listenerFlowDivisor, 1), flows: map[netip.AddrPort]*flow{}}
+	u := &udpSocket{
+		l:       l,
+		conn:    conn,
+		max:     max(d.opts.MaxFlows/listenerFlowDivisor, 1),
+		flows:   map[netip.AddrPort]*flow{},
+		clients: map[netip.Prefix]*atomic.Int64{},
+	}
 	d.metrics.listeners.Inc()
 	d.running.Add(1)
 	go d.receive(u)
@@ -84,10 +95,27 @@ func (u *udpSocket) closeIfDrained() {
 	}
 }
 
-// flowEnded records that a flow will send no more replies.
-func (u *udpSocket) flowEnded() {
+func (u *udpSocket) flowStarted(f *flow) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.flows[f.client] = f
+	u.live++
+
+	client := fairshare.Client(f.clientAddr())
+	if u.clients[client] == nil {
+		u.clients[client] = &atomic.Int64{}
+	}
+	f.siblings = u.clients[client]
+	f.siblings.Add(1)
+}
+
+// flowEnded records that a flow will send no more replies.
+func (u *udpSocket) flowEnded(f *flow) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if f.siblings.Add(-1) == 0 {
+		delete(u.clients, fairshare.Client(f.clientAddr()))
+	}
 	u.live--
 	u.closeIfDrained()
 }
@@ -185,16 +213,17 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort) *flow {
 	}
 	config := f.front.config.Load()
 	f.config = config.Frontend
+	f.ticket = ticket{session: f, port: f.config.ID, cost: flowCost()}
 	reason := ""
 	switch {
 	case !f.config.AllowsClient(client.Addr()):
 		reason = notAllowed
-	case !d.ensureFlowCapacity(u, f.front.id.Tenant), !d.limiter.acquire(f.front.id.Tenant, flowCost()):
+	case !d.ensureFlowCapacity(u, f.front.id.Tenant), !d.limiter.admit(&f.ticket):
 		reason = flowLimit
 	default:
 		f.target = d.connect(f, client, config.pool)
 		if f.target == nil {
-			d.limiter.release(f.front.id.Tenant, flowCost())
+			d.limiter.leave(&f.ticket)
 		}
 	}
 	if f.target == nil {
@@ -212,10 +241,7 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort) *flow {
 }
 
 func (d *Dataplane) startFlow(f *flow) {
-	f.socket.mu.Lock()
-	f.socket.flows[f.client] = f
-	f.socket.live++
-	f.socket.mu.Unlock()
+	f.socket.flowStarted(f)
 	d.flows.Add(1)
 	d.flowsOf(f.front.id.Tenant).add(f)
 	f.front.metrics.flows.Inc()

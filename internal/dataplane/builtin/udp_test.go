@@ -261,6 +261,23 @@ func TestFlowLimitPerListener(t *testing.T) {
 	newUDPClient(t, other.address).mustQuery(t)
 }
 
+func TestFloodOfOneClientKeepsIdleFlowOfAnother(t *testing.T) {
+	s, _, _ := udpService(t)
+	p := start(t, Options{MaxFlows: 200})
+	p.apply(s)
+	quiet := newUDPClientFrom(t, netip.MustParseAddr("127.0.0.9"), s.address)
+	quiet.mustQuery(t)
+	for range 200 {
+		newUDPClient(t, s.address).mustQuery(t)
+	}
+
+	before := counter(t, p.metrics.evicted)
+	quiet.mustQuery(t)
+	if after := counter(t, p.metrics.evicted); before == 0 || after != before {
+		t.Errorf("the flood evicted %v flows, and the quiet client's next datagram %v more", before, after-before)
+	}
+}
+
 func TestFlowLimitPerTenant(t *testing.T) {
 	s, _, _ := udpService(t)
 	flooded, other := []service{s}, s

@@ -13,6 +13,9 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 )
 
+// LightClient is the number of connections or flows up to which a client is not singled out.
+const LightClient = 16
+
 // Client returns the addresses that count as one client. An IPv6 host can use all of its /64.
 func Client(address netip.Addr) netip.Prefix {
 	const ipv6Bits = 64

@@ -7,9 +7,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// A client stands out from the crowd if it has more than lightClient entries, and more than one in
-// crowdSize of those of its load balancer.
-const lightClient, crowdSize = 16, 256
+// A client stands out from the crowd if it has more than fairshare.LightClient entries, and more than one
+// in crowdSize of those of its load balancer.
+const crowdSize = 256
 
 // user is a client of a load balancer.
 type user struct {
@@ -33,7 +33,7 @@ func (h holdings) heaviest() (clients map[user]bool, crowded map[lb.ObjectRef]bo
 		largest = max(largest, totals[u.loadBalancer])
 	}
 
-	standsOut := func(u user) bool { return h[u] > max(lightClient, totals[u.loadBalancer]/crowdSize) }
+	standsOut := func(u user) bool { return h[u] > max(fairshare.LightClient, totals[u.loadBalancer]/crowdSize) }
 	heldByFew := map[lb.ObjectRef]int{}
 	for u, held := range h {
 		if standsOut(u) {
