@@ -92,7 +92,7 @@ long:
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
   packages: [test/announce]
   covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
-    internal/dataplane/netfilter/handshake, internal/dataplane/segment]
+    internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
   about: Clients and Services that use up connections and source ports
   needs: [nft, conntrack]

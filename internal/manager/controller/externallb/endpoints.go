@@ -265,6 +265,11 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 			slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{Name: &port.Name, Protocol: &port.Protocol, Port: &port.NodePort})
 		}
 	}
+
+	// If a UDP port has a serving endpoint, kube-proxy deletes the proxies' flows at its node port whenever any
+	// UDP endpoint of the hub changes, which each tenant can cause. Routing and health checks need only a ready
+	// endpoint, as for a Service with publishNotReadyAddresses.
+	hasUDP := slices.ContainsFunc(service.Spec.Ports, func(p corev1.ServicePort) bool { return p.Protocol == corev1.ProtocolUDP })
 	for _, m := range members {
 		address, ok := m.EndpointAddress(family == corev1.IPv6Protocol)
 		if !ok {
@@ -275,7 +280,7 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 			NodeName:  new(m.Name),
 			Conditions: discoveryv1.EndpointConditions{
 				Ready:       new(m.state.IsReady()),
-				Serving:     new(m.state.IsReady() || m.terminating),
+				Serving:     new(m.state.IsReady() && !hasUDP || m.terminating),
 				Terminating: new(m.terminating),
 			},
 		})
