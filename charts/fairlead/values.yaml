@@ -8,6 +8,9 @@ imagePullSecrets: []
 # Unused addresses in the proxy nodes' subnet, as CIDRs or FIRST-LAST ranges. They form the
 # AddressPool "public" of the default class "edge". Without them, create your own pools and classes.
 addresses: []
+# How many of these addresses one tenant can hold. 0 means four fifths of the IPv4 addresses, so that the first
+# tenant leaves some for the others.
+addressesPerTenant: 0
 # Names of your own AddressPools, which the class "edge" uses after those of the chart.
 extraAddressPools: []
 

@@ -117,6 +117,28 @@ func TestChartAddsExtraAddressPools(t *testing.T) {
 	}
 }
 
+func TestChartLeavesAddressesForOtherTenants(t *testing.T) {
+	for values, want := range map[string]string{
+		"addresses={10.77.0.200-10.77.0.250}":              "41",
+		"addresses={192.0.2.0/28,fd00::/64}":               "13",
+		"addresses={10.0.0.250-10.0.1.2,192.0.2.1}":        "8",
+		"addresses={10.0.0.0/8}":                           "13421773",
+		"addresses={192.0.2.10/32,192.0.2.11/32}":          "",
+		"addresses={fd00::1-fd00::9}":                      "",
+		"addresses={192.0.2.0/28},addressesPerTenant=100":  "100",
+		"addresses={192.0.2.0/28},addressesPerTenant=null": "13",
+	} {
+		out, err := exec.CommandContext(t.Context(), "../../bin/helm", "template", "../../charts/fairlead", chartValues, "--set="+values).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%.2000s", values, err, out)
+		}
+		_, rest, _ := strings.Cut(string(out), "\n  maxPerTenant: ")
+		if got, _, _ := strings.Cut(rest, "\n"); got != want {
+			t.Errorf("%s: got maxPerTenant %q, want %q", values, got, want)
+		}
+	}
+}
+
 func helm(t *testing.T, c *kubetest.Cluster, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder

@@ -44,7 +44,12 @@ subjects: [{kind: ServiceAccount, name: fairlead-manager, namespace: fairlead-sy
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
 metadata: {name: public}
-spec: {ranges: {{ toJson . }}, requestable: true}
+spec:
+  ranges: {{ toJson . }}
+  requestable: true
+  {{- with int $.Values.addressesPerTenant | default (include "fairlead.addressesPerTenant" . | int) }}
+  maxPerTenant: {{ . }}
+  {{- end }}
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass

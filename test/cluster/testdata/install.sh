@@ -2,7 +2,7 @@
 set -euo pipefail
 kubectl --context hub label node --all fairlead.dev/proxy-pool=edge
 helm --kube-context hub install fairlead charts/fairlead -n fairlead --create-namespace \
-  --set image=fairlead:latest --set "addresses={$RANGE}" --set envoy.resources.requests.cpu=500m \
+  --set image=fairlead:latest --set "addresses={$RANGE}" --set addressesPerTenant=1000 --set envoy.resources.requests.cpu=500m \
   --set agent.targetType=NodePort --set 'proxy.nodeSelector.fairlead\.dev/proxy-pool=edge'
 for c in hub tenant; do
   kubectl --context $c taint node -l node-role.kubernetes.io/control-plane node-role.kubernetes.io/control-plane-
