@@ -141,7 +141,7 @@ long:
   needs: [kube]
   packages: [internal/agent]
   tests: NoisyNeighbor
-  covers: [internal/agent/aliases, internal/agent/syncer]
+  covers: [internal/agent/aliases, internal/agent/syncer, internal/agent/source/gateway]
 - name: gateway-versions
   about: The agent with older Gateway API CRDs, undecodable objects and failing watches
   needs: [kube]

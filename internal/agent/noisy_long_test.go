@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/aliases"
@@ -21,7 +22,9 @@ import (
 	eventsv1 "k8s.io/api/events/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/gateway-api/pkg/consts"
 )
 
 // TestNoisyNeighbor lets one namespace exhaust each resource of an agent, and checks that another keeps working.
@@ -68,6 +71,65 @@ func TestNoisyNeighbor(t *testing.T) {
 		w.waitForShards("a stored drain", func(shards []v1.ConfigMap) bool { return strings.Contains(fmt.Sprint(shards), "draining") })
 		w.checkNeighborGetsAlias()
 	})
+
+	t.Run("gateway-ports", testNoisyListenerSets)
+	t.Run("route-size", testOversizedRoute)
+}
+
+// newSharedGatewayEnv returns a Gateway that admits the ListenerSets of all namespaces, and the noisy namespace.
+func newSharedGatewayEnv(t *testing.T) (w *releaseEnv, noisy string) {
+	w = newReleaseEnv(t, consts.BundleVersion, "standard")
+	w.must(w.tenant.api.Patch(t.Context(), w.gateway, jsonMerge(`{"spec": {"allowedListeners": {"namespaces": {"from": "All"}}}}`)))
+	return w, withNoisyNamespace(w.testEnv).noisy
+}
+
+func (w *releaseEnv) addListenerSet(namespace string, firstPort, ports int) *unstructured.Unstructured {
+	w.Helper()
+	var listeners []string
+	for port := firstPort; port < firstPort+ports; port++ {
+		listeners = append(listeners, fmt.Sprintf("{name: p%d, protocol: HTTP, port: %d}", port, port))
+	}
+	return w.add("v1", "ListenerSet", namespace, fmt.Sprint("from-", firstPort),
+		fmt.Sprintf("{parentRef: {namespace: %s, name: edge}, listeners: [%s]}", w.namespace, strings.Join(listeners, ", ")))
+}
+
+// testNoisyListenerSets asks for more ports than the CRD of a LoadBalancer allows.
+func testNoisyListenerSets(t *testing.T) {
+	w, noisy := newSharedGatewayEnv(t)
+	var newest *unstructured.Unstructured
+	for i := range 17 {
+		newest = w.addListenerSet(noisy, 10000+100*i, 62)
+	}
+	w.addListenerSet(w.namespace, 8000, 10)
+
+	hasPort := func(port clusterv1.Port) bool { return port.Port == 8009 }
+	w.eventually("the neighbor's ports", func(ctx context.Context) error {
+		list := &clusterv1.LoadBalancerList{}
+		if err := w.hub.api.List(ctx, list, client.InNamespace(w.hubNamespace)); err != nil {
+			return err
+		}
+		var counts []int
+		for _, l := range list.Items {
+			if slices.ContainsFunc(l.Spec.Ports, hasPort) {
+				return nil
+			}
+			counts = append(counts, len(l.Spec.Ports))
+		}
+		return fmt.Errorf("got LoadBalancers with %v other ports", counts)
+	})
+	w.waitForStatus(newest, "Accepted", "False", "Invalid")
+}
+
+// testOversizedRoute attaches a route with 64 KiB of headers to 64 listeners.
+func testOversizedRoute(t *testing.T) {
+	w, noisy := newSharedGatewayEnv(t)
+	set := w.addListenerSet(noisy, 10000, 64)
+	rule := "{filters: [{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: a, value: " + strings.Repeat("x", 4096) + "}]}}]},"
+	route := w.add("v1", "HTTPRoute", noisy, "large",
+		"{parentRefs: [{kind: ListenerSet, name: "+set.GetName()+"}], rules: ["+strings.Repeat(rule, 16)+"]}")
+
+	w.waitFor(w.tenant, route, "the refusal", func() bool { return strings.Contains(fmt.Sprint(route.Object["status"]), "too large") })
+	w.checkRoutesChange("neighbor")
 }
 
 // noisyEnv has a second namespace, which exhausts a resource. The test's own namespace is its neighbor.

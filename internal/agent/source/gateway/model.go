@@ -110,6 +110,7 @@ func (m *model) build(installed installation, objects map[reference]client.Objec
 		m.addListenerSet(o)
 	}
 	for _, g := range m.gateways {
+		g.limitPorts()
 		g.resolveConflicts()
 		m.attachGatewayPolicies(g)
 	}

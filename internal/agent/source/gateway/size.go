@@ -3,6 +3,7 @@ package gateway
 // A Route repeats the rules of a route for each listener, so a small route can stand for a huge Route.
 
 import (
+	"cmp"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -10,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/model/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -72,4 +74,46 @@ func (d *desired) addOverflowRoutes(b *binding, first *v1alpha1.Route) {
 		name := hubname.Hashed(b.route.GetName(), first.Name, i)
 		d.addRoute(name, b.route.kind, b.route, b.gateway).Spec.VirtualHosts = hosts
 	}
+}
+
+// maxGatewayPorts keeps a LoadBalancer within the hub's limits, even if each port has the most backends.
+const maxGatewayPorts = 500
+
+// limitPorts rejects the ListenerSets whose ports do not fit in the Gateway's LoadBalancer, which the hub would
+// otherwise reject for all of them. It begins with the newest ones of the namespace that has the most ports.
+func (g *gateway) limitPorts() {
+	candidates := slices.DeleteFunc(slices.Clone(g.listenerSets), func(set *parent) bool { return set.rejected != nil })
+
+	// rank holds the number of ports that a namespace has with a ListenerSet and its older ones.
+	rank := map[*parent]int{}
+	byNamespace := map[string]sets.Set[socket]{}
+	for _, set := range candidates {
+		namespace := set.GetNamespace()
+		if byNamespace[namespace] == nil {
+			byNamespace[namespace] = sets.New[socket]()
+		}
+		byNamespace[namespace].Insert(set.ownSockets().UnsortedList()...)
+		rank[set] = byNamespace[namespace].Len()
+	}
+	slices.SortStableFunc(candidates, func(a, b *parent) int { return cmp.Compare(rank[a], rank[b]) })
+
+	admitted := g.ownSockets()
+	for _, set := range candidates {
+		added := set.ownSockets().Difference(admitted)
+		if admitted.Len()+added.Len() <= maxGatewayPorts {
+			admitted.Insert(added.UnsortedList()...)
+			continue
+		}
+		set.rejected = problemf(gwv1.ListenerSetReasonInvalid,
+			"Gateway %s can have %d ports, and this namespace has used up its share; use fewer ports or another Gateway", keyOf(g), maxGatewayPorts)
+	}
+}
+
+// ownSockets returns the ports of all listeners of p, without those of its ListenerSets.
+func (p *parent) ownSockets() sets.Set[socket] {
+	sockets := sets.New[socket]()
+	for _, l := range p.listeners {
+		sockets.Insert(l.socket())
+	}
+	return sockets
 }
