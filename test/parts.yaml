@@ -146,7 +146,7 @@ long:
   about: The agent with older Gateway API CRDs, undecodable objects and failing watches
   needs: [kube]
   packages: [internal/agent]
-  covers: [internal/agent/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
+  covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
 - name: demo
   about: Large Services, noisy tenants and hosted control planes on the demo's clusters
   needs: [build, kube, nft, envoy]

@@ -32,6 +32,7 @@ func reasonFiles() []string {
 		"api/fairlead/v1alpha1/conditions.go",
 		"internal/agent/feedback/reasons.go",
 		"internal/agent/syncer/errors.go",
+		"internal/kube/watchhealth/watchhealth.go",
 		"internal/proxy/report/status.go",
 	}
 }

@@ -61,9 +61,6 @@ const (
 	// did not see them being deleted; recreate the ones you need. The hub stops serving those that
 	// are still missing after 24 hours.
 	ReasonLoadBalancersMissing = "LoadBalancersMissing"
-	// ReasonWatchFailing: the Tenant's agent cannot list or watch the kinds in the message, so it misses
-	// their changes; find the error in the agent's logs, and check its RBAC permissions.
-	ReasonWatchFailing = "WatchFailing"
 )
 
 // Reasons of events on Ingresses, in addition to those above.

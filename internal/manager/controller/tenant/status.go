@@ -10,10 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/watchhealth"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
@@ -98,7 +97,7 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	failingWatches := failingWatchesMessage(f)
 	switch over := targetQuotaMessage(f.tenant, f.usage); {
 	case failingWatches != "":
-		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, feedback.ReasonWatchFailing, failingWatches)
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, watchhealth.ReasonWatchFailing, failingWatches)
 	case conflict != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, v1alpha1.ReasonHostnameConflict, conflict)
 	case over != "":

@@ -10,8 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/watchhealth"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -132,7 +131,7 @@ func TestFailingWatchesDegradeTenant(t *testing.T) {
 	}
 
 	got := degradedWith("HTTPRoute,$(reboot),Service")
-	if got == nil || got.Reason != feedback.ReasonWatchFailing || !strings.Contains(got.Message, ": HTTPRoute, Service.") {
+	if got == nil || got.Reason != watchhealth.ReasonWatchFailing || !strings.Contains(got.Message, ": HTTPRoute, Service.") {
 		t.Fatalf("got %+v, want a condition that names only the two kinds", got)
 	}
 	if got := degradedWith(""); got.Status != metav1.ConditionFalse {

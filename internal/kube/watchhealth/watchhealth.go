@@ -20,6 +20,13 @@ import (
 // Annotation on an agent's Lease lists the kinds whose watches keep failing, separated by commas.
 const Annotation = "fairlead.dev/failing-watches"
 
+// The manager reports this reason on the Tenant's condition Degraded.
+const (
+	// ReasonWatchFailing: the Tenant's agent cannot list or watch the kinds in the message, so it misses
+	// their changes; find the error in the agent's logs, and check its RBAC permissions.
+	ReasonWatchFailing = "WatchFailing"
+)
+
 const (
 	// tolerance is how long a watch must fail before it is reported.
 	tolerance = time.Minute
