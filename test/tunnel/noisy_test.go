@@ -119,12 +119,12 @@ func (f noisyNeighbor) entrySourcePorts(t *testing.T) {
 
 func (f noisyNeighbor) connections(t *testing.T) {
 	first := f.dialNoisy(t, "tcp")
-	kubetest.Must(t, echo(first))
+	kubetest.Must(t, echoByte(first))
 	served := 1
 	for range connectionLimit + 100 {
 		if c, err := f.noisy.Dial(t.Context(), "tcp", f.noisy.Address.String()); err == nil {
 			t.Cleanup(func() { c.Close() })
-			if echo(c) == nil {
+			if echoByte(c) == nil {
 				served++
 			}
 		}
@@ -135,7 +135,7 @@ func (f noisyNeighbor) connections(t *testing.T) {
 	f.expectLimited(t, "connections")
 
 	f.expectNeighborsServed(t)
-	if err := echo(first); err != nil {
+	if err := echoByte(first); err != nil {
 		t.Errorf("a connection from before the flood broke: %v", err)
 	}
 
@@ -168,7 +168,7 @@ func (f noisyNeighbor) flows(t *testing.T) {
 	before := sockets()
 
 	for range 2 * flowLimit {
-		kubetest.Must(t, echo(f.dialNoisy(t, "udp")))
+		kubetest.Must(t, echoByte(f.dialNoisy(t, "udp")))
 	}
 	f.expectLimited(t, "flows")
 
@@ -220,7 +220,7 @@ func (f noisyNeighbor) dialNoisy(t *testing.T, network string) net.Conn {
 	return c
 }
 
-func echo(c net.Conn) error {
+func echoByte(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(traffic.Timeout)); err != nil {
 		return err
 	}
