@@ -42,7 +42,11 @@ func TestTargetsMoveToAliasesAndBack(t *testing.T) {
 			if err := w.tenant.api.List(ctx, list, client.HasLabels{aliastable.Label}); err != nil {
 				return err
 			}
-			if got := fmt.Sprint(aliastable.Decode(list.Items)); got != want {
+			open := map[int]string{}
+			for index, target := range aliastable.Decode(list.Items) {
+				open[index] = fmt.Sprintf("{%s %v %v}", target.Address, target.TCP, target.UDP)
+			}
+			if got := fmt.Sprint(open); got != want {
 				return fmt.Errorf("got %s", got)
 			}
 			return nil
