@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -63,14 +64,18 @@ func (c *Checker) Admit(ctx context.Context, limits Limits, r Request, now time.
 }
 
 type clientKey struct {
-	route   string
-	address netip.Addr
+	route  string
+	client netip.Prefix
 	// limits keeps the requests of a generous rule from using up the limits of a strict one.
 	limits [3]int32
 }
 
 func (l Limits) keyOf(client netip.Addr) clientKey {
-	return clientKey{l.Route, client, [...]int32{int32(l.RequestsPerSecond), int32(l.RequestsPerMinute), int32(l.ConcurrentRequests)}}
+	return clientKey{
+		route:  l.Route,
+		client: fairshare.Client(client),
+		limits: [...]int32{int32(l.RequestsPerSecond), int32(l.RequestsPerMinute), int32(l.ConcurrentRequests)},
+	}
 }
 
 type clientState struct {

@@ -53,7 +53,7 @@ func TestClientTableIsBoundedAndKeepsActiveClients(t *testing.T) {
 	limits := Limits{Tenant: blue, ClientLimits: lb.ClientLimits{ConcurrentRequests: 1, BurstMultiplier: 1}}
 	finish, _ := f.checker.Admit(f.Context(), limits, Request{Client: clientAddress}, now)
 
-	other := netip.MustParseAddr("2001:db8::")
+	other := netip.MustParseAddr("198.18.0.0")
 	for range 2 * maxClients {
 		other = other.Next()
 		done, ok := f.checker.Admit(f.Context(), limits, Request{Client: other}, now)
@@ -116,4 +116,11 @@ func TestEvictionDoesNotSearchTheWholeTable(t *testing.T) {
 		}
 	}
 	t.Error("every search found the only idle client")
+}
+
+func TestLimitsCountIPv6ClientsByNetwork(t *testing.T) {
+	keyOf := func(address string) clientKey { return Limits{}.keyOf(netip.MustParseAddr(address)) }
+	if keyOf("2001:db8::1") != keyOf("2001:db8::2") || keyOf("2001:db8::1") == keyOf("2001:db8:0:1::1") {
+		t.Error("exactly the addresses of one /64 must share their limits")
+	}
 }
