@@ -53,6 +53,9 @@ envoy:
   image: ""
   # How long a replaced Envoy keeps its WebSockets and other long connections. "helm --wait" includes this time.
   shutdownTimeoutSeconds: 120
+  # The number of worker threads. 0 means one for each CPU, up to 4. Each worker uses at most one CPU, and keeps
+  # its own connections to backends, so raise this only if Envoy's workers are busy.
+  workers: 0
   # Merged with the resources in envoy.yaml. limits.memory (2Gi) also determines when Envoy sheds load,
   # and how many connections it accepts: about 16,000 per GiB.
   resources: {}

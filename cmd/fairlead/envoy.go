@@ -35,6 +35,7 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, runtimeDir *string, log *app.Log
 	}
 	c.Flags().StringVar(&s.HealthAddress, "health-address", "", "listen address for liveness probes (default: disabled)")
 	c.Flags().Int64Var(&s.MemoryLimit, "memory-limit", 0, "bytes of memory that Envoy can use; 0 means 2 GiB")
+	c.Flags().IntVar(&s.Workers, "workers", 0, "number of Envoy's worker threads; 0 means one for each CPU, up to 4")
 	c.Flags().DurationVar(&s.DrainTime, "shutdown-timeout", 2*time.Minute, "how long to keep open connections after SIGTERM")
 	return c
 }

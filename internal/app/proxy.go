@@ -135,7 +135,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	if err != nil {
 		return err
 	}
-	registry.MustRegister(dataplane.NewUsageCollector(dataplane.LimitersOf(dp, routes)))
+	registry.MustRegister(dataplane.NewUsageCollector(dataplane.LimitersOf(dp, routes)), dataplane.NewBufferCollector(routes))
 	keys := certificates.New(certificates.Options{
 		Name: o.Name, Dir: o.HTTP.RuntimeDir, Hub: hub, Set: routes.SetCertificates, SetPasswords: routes.SetPasswords,
 		Logger: log, Expiry: certificates.NewExpiryMetric(registry),
@@ -145,7 +145,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Name:     o.Name,
 		Probe:    health.CheckOnce,
 		Layer4:   monitor.EvidenceOf(dp),
-		HTTP:     monitor.Evidence{Dials: routes, Limits: routes},
+		HTTP:     monitor.Evidence{Dials: routes, Limits: routes, Shortages: routes},
 		Logger:   log,
 		Registry: registry,
 	})

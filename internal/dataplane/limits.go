@@ -69,7 +69,7 @@ func (limiters Limiters) Usage() map[lb.TenantID]Usage {
 
 // ShortageReporter is implemented by data planes that make the heaviest load balancer pay at a limit.
 type ShortageReporter interface {
-	// Shortages returns the load balancers that have recently lost connections for that reason. It is safe
+	// Shortages returns the LoadBalancers or Routes that have recently lost connections for that reason. It is safe
 	// for concurrent use.
 	Shortages() map[lb.ObjectRef]bool
 }

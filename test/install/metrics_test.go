@@ -125,7 +125,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	if _, err := httpbuiltin.New(httpbuiltin.Options{Registerer: registrar{"proxy, builtin or Envoy", all}}); err != nil {
 		t.Fatal(err)
 	}
-	registrar{"proxy", all}.MustRegister(dataplane.NewUsageCollector(nil))
+	registrar{"proxy", all}.MustRegister(dataplane.NewUsageCollector(nil), dataplane.NewBufferCollector(nil))
 	tunnelserver.New(tunnelserver.Options{Logger: log, Registerer: registrar{"proxy", all}})
 	tenantEnd, err := connector.New(connector.Options{Logger: log, Registerer: registrar{"connector", all}})
 	if err != nil {

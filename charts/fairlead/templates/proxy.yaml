@@ -56,6 +56,9 @@ rules:
 {{- $_ = set $container "command" (append (initial $container.command) (printf "--shutdown-timeout=%ds" (int .))) }}
 {{- $_ = set $pod "terminationGracePeriodSeconds" (add . 10) }}
 {{- end }}
+{{- with .Values.envoy.workers }}
+{{- $_ = set $container "command" (append $container.command (printf "--workers=%d" (int .))) }}
+{{- end }}
 ---
 {{ toYaml $daemonSet }}
 ---

@@ -8,13 +8,14 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // minClientShare is the number of connections that a client keeps even if the proxy is full.
 const minClientShare = 16
 
-// connection identifies a client connection.
+// connection identifies a TCP connection.
 type connection struct{ local, remote netip.AddrPort }
 
 // admission decides which connections are above a limit. It does no I/O.
@@ -142,7 +143,7 @@ func (a *admission) limitClients(v *verdict, open []connection, budget int) {
 
 	byClient := map[netip.Prefix][]connection{}
 	for _, c := range open {
-		client := clientOf(c.remote.Addr())
+		client := fairshare.Client(c.remote.Addr())
 		byClient[client] = append(byClient[client], c)
 	}
 	clients := slices.Collect(maps.Values(byClient))
@@ -165,11 +166,6 @@ func (a *admission) limitClients(v *verdict, open []connection, budget int) {
 
 func (a *admission) isUntrusted(c connection) bool {
 	return !a.trusted[c.local].Contains(c.remote.Addr())
-}
-
-// clientOf treats an IPv6 subnet as one client, because a host can use all of its addresses.
-func clientOf(address netip.Addr) netip.Prefix {
-	return netip.PrefixFrom(address, min(address.BitLen(), 64)).Masked()
 }
 
 // fairShare returns the highest limit per client with which all connections fit in the budget.

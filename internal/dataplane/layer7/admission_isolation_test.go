@@ -36,7 +36,7 @@ func TestLimitOfOwnerDoesNotCloseSharedPort(t *testing.T) {
 
 	d := &Dataplane{o: Options{Server: server}}
 	d.limitSettings.Store(newLimitSettings(in, &Config{Listeners: []*Listener{shared}}))
-	if err := d.limitOnce(t.Context(), &admission{}); err != nil {
+	if err := d.limitOnce(t.Context(), &limiters{}); err != nil {
 		t.Fatal(err)
 	}
 

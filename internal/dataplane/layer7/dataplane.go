@@ -44,9 +44,12 @@ type Dataplane struct {
 
 	// latest is the Config that the layer 4 data plane serves.
 	latest atomic.Pointer[lb.Config]
-	// limitSettings is the input of enforceLimits, and usage its result. limiting waits for it to end.
+	// limitSettings is the input of enforceLimits, and usage and bufferUsage are its results.
+	// limiting waits for it to end.
 	limitSettings atomic.Pointer[limitSettings]
 	usage         atomic.Pointer[map[lb.TenantID]dataplane.Usage]
+	bufferUsage   atomic.Pointer[map[lb.TenantID]dataplane.BufferUsage]
+	shortages     dataplane.Shortages
 	limiting      sync.WaitGroup
 
 	// Only Apply uses these fields.
@@ -250,7 +253,10 @@ func (d *Dataplane) OutlivesProxy() bool {
 func (d *Dataplane) Close(ctx context.Context) error {
 	d.stop()
 	d.limiting.Wait()
-	// Nothing would lift the refusals of a Server that keeps running.
+	// Nothing would lift the refusals of a Server that keeps running, or end its reports.
+	if reporter, ok := d.o.Server.(RequestReporter); ok {
+		reporter.ReportLongRequests(false)
+	}
 	if err := d.refuse(context.WithoutCancel(ctx), nil); err != nil {
 		d.o.Logger.Debug("failed to lift the limits on HTTP connections", "err", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -34,6 +35,8 @@ const (
 	// The pause after a count is a multiple of the time that it took, within these bounds.
 	minLimitPause, maxLimitPause = 250 * time.Millisecond, 2 * time.Second
 	limitPauseFactor             = 10
+	// shortMemoryPause applies instead while buffers hold much memory, because they can grow by 1 GB per second.
+	shortMemoryPause = 100 * time.Millisecond
 	// limitTimeout bounds each call of a TenantLimiter, so that a busy Server does not stop the counts.
 	limitTimeout = time.Second
 	// filesPerConnection covers the client, the backend, and an idle connection to a backend.
@@ -53,9 +56,14 @@ type TenantLimiter interface {
 type Load struct {
 	// Capacity is the number of client connections that fit in the Server's memory, or 0 if unknown.
 	Capacity int
-	// MemoryPercent is the part of its memory limit that the Server uses, or 0 if unknown.
+	// MemoryLimit is in bytes, and MemoryPercent is the part of it that the heap uses. They are 0 if unknown.
+	MemoryLimit   int64
 	MemoryPercent int
-	Tenants       map[lb.TenantID]TenantLoad
+	// ResidentHeap is in bytes, or 0 if unknown. It includes freed memory that the Server still holds.
+	ResidentHeap int64
+	// SocketBytes is the socket memory that counts toward the limit, rounded down, or 0 if unknown.
+	SocketBytes int64
+	Tenants     map[lb.TenantID]TenantLoad
 }
 
 // TenantLoad is one tenant's part of a Load.
@@ -85,6 +93,9 @@ type limitSettings struct {
 	sharing map[lb.TenantID]bool
 	// trusted holds the peers that carry many clients, by the local address of each listener.
 	trusted map[netip.AddrPort]*lb.TrustedProxies
+	// endpoints returns the tenant of each endpoint. It builds the map on the first call, so that a change
+	// need not wait for that.
+	endpoints func() map[netip.AddrPort]lb.TenantID
 }
 
 // sharedListener is the owner of a listener that serves the hosts of other tenants.
@@ -97,6 +108,7 @@ func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 		sharing: map[lb.TenantID]bool{},
 		trusted: map[netip.AddrPort]*lb.TrustedProxies{},
 	}
+	s.endpoints = sync.OnceValue(func() map[netip.AddrPort]lb.TenantID { return tenantsByEndpoint(c) })
 	for id, tenant := range in.Tenants {
 		if len(tenant.HTTPFrontends)+len(tenant.Routes) > 0 {
 			s.quotas[id] = tenant.Limits
@@ -114,6 +126,16 @@ func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 		}
 	}
 	return s
+}
+
+func tenantsByEndpoint(c *Config) map[netip.AddrPort]lb.TenantID {
+	tenants := map[netip.AddrPort]lb.TenantID{}
+	for id, b := range c.Backends {
+		for _, endpoint := range b.Endpoints {
+			tenants[endpoint] = id.Tenant
+		}
+	}
+	return tenants
 }
 
 // keepSharedListenersOpen removes the refusals that would also close the connections of guests, which a
@@ -140,10 +162,33 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return nil
 }
 
-// enforceLimits counts connections periodically until ctx is done. It resets those above a limit, and
-// has the Server refuse further ones. Neither changes the Server's configuration, so nothing is drained.
+var _ dataplane.BufferLimiter = (*Dataplane)(nil)
+
+// BufferUsage implements dataplane.BufferLimiter. It returns the result of the last count.
+func (d *Dataplane) BufferUsage() map[lb.TenantID]dataplane.BufferUsage {
+	if usage := d.bufferUsage.Load(); usage != nil {
+		return *usage
+	}
+	return nil
+}
+
+// limiters holds what enforceLimits keeps between its rounds.
+type limiters struct {
+	connections admission
+	buffers     *bufferLimiter
+	// load is the Server's last answer.
+	load     Load
+	resetLog rate.Sometimes
+}
+
+// enforceLimits counts connections and their memory periodically until ctx is done. It resets those above a
+// limit, and has the Server refuse further ones. Neither changes the Server's configuration, so nothing is drained.
 func (d *Dataplane) enforceLimits(ctx context.Context) {
-	a := &admission{perClient: d.o.ConnectionsPerClient}
+	l := &limiters{
+		connections: admission{perClient: d.o.ConnectionsPerClient},
+		buffers:     newBufferLimiter(),
+		resetLog:    rate.Sometimes{Interval: 10 * time.Second},
+	}
 	errorLog := rate.Sometimes{Interval: time.Minute}
 	pause := time.NewTimer(minLimitPause)
 	defer pause.Stop()
@@ -155,41 +200,102 @@ func (d *Dataplane) enforceLimits(ctx context.Context) {
 		}
 
 		began := time.Now()
-		if err := d.limitOnce(ctx, a); err != nil && ctx.Err() == nil {
+		if err := d.limitOnce(ctx, l); err != nil && ctx.Err() == nil {
 			errorLog.Do(func() { d.o.Logger.Warn("failed to enforce the limits on HTTP connections", "err", err) })
 		}
-		pause.Reset(min(max(limitPauseFactor*time.Since(began), minLimitPause), maxLimitPause))
+		if began.Before(l.buffers.reportUntil) {
+			pause.Reset(shortMemoryPause)
+		} else {
+			pause.Reset(min(max(limitPauseFactor*time.Since(began), minLimitPause), maxLimitPause))
+		}
 	}
 }
 
-func (d *Dataplane) limitOnce(ctx context.Context, a *admission) error {
+func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	settings := d.limitSettings.Load()
-	if settings == nil || len(settings.owners)+len(a.firstSeen)+len(a.usage) == 0 {
+	if settings == nil || len(settings.owners)+len(l.connections.firstSeen)+len(l.connections.usage) == 0 {
 		return nil
 	}
 
 	// Apply reports a Server that does not answer. Its last Load stays in use.
 	load, answered := d.serverLoad(ctx)
-	if !answered {
-		load = a.load
+	if answered {
+		l.load = load
 	}
-	open, err := listConnections(d.withDrainingListeners(settings.owners))
+	load = l.load
+
+	// A request that is reported before the sockets are listed cannot have sockets that are newer than the list.
+	reporter, limitsBuffers := d.o.Server.(RequestReporter)
+	var requests []LongRequest
+	if limitsBuffers {
+		requests = reporter.LongRequests()
+	}
+	owners := d.withDrainingListeners(settings.owners)
+	known := knownSockets{listeners: owners, reported: backendSides(requests)}
+	if limitsBuffers {
+		known.endpoints = settings.endpoints()
+	}
+	sockets, err := listSockets(bufferingStates|listenState, known.includes)
 	if err != nil {
 		return err
 	}
 
-	a.trusted = settings.trusted
-	verdict := a.decide(settings.quotas, open, load, capacityOf(load))
-	d.usage.Store(&verdict.usage)
-	if len(verdict.resets) > 0 {
-		err = eachConnection(func(local, remote netip.AddrPort) bool { return verdict.resets[connection{local, remote}] })
+	var buffers bufferVerdict
+	if limitsBuffers && load.MemoryLimit > 0 {
+		buffers = l.buffers.decide(load, known.ofServer(sockets), requests, time.Now())
+		load.MemoryPercent = buffers.memoryPercent
+		reporter.ReportLongRequests(buffers.report)
+		d.publishBufferUsage(l, settings, buffers)
 	}
+
+	l.connections.trusted = settings.trusted
+	verdict := l.connections.decide(settings.quotas, openConnections(sockets, owners), load, capacityOf(load))
+	d.usage.Store(&verdict.usage)
+
+	err = resetSockets(slices.DeleteFunc(sockets, func(s socket) bool {
+		return !verdict.resets[s.connection] && !buffers.resets[s.connection]
+	}))
 	if err != nil || !answered {
 		return err
+	}
+
+	for id := range buffers.refused {
+		refusal := verdict.refusals[id]
+		refusal.Requests = true
+		verdict.refusals[id] = refusal
 	}
 	settings.keepSharedListenersOpen(verdict.refusals)
 	return d.refuse(ctx, verdict.refusals)
 }
+
+// publishBufferUsage tells the administrator and the owners of the Routes about a round.
+func (d *Dataplane) publishBufferUsage(l *limiters, settings *limitSettings, v bufferVerdict) {
+	usage := l.buffers.usage
+	maps.DeleteFunc(usage, func(id lb.TenantID, u dataplane.BufferUsage) bool {
+		_, exists := settings.quotas[id]
+		return !exists && u.Bytes == 0 && id != sharedListener
+	})
+	d.bufferUsage.Store(&usage)
+
+	for _, route := range v.broken {
+		d.shortages.Record(route)
+	}
+	for _, t := range v.ended {
+		d.shortages.Record(RouteRef(t.tenant, t.route))
+	}
+	if len(v.ended) > 0 {
+		first := v.ended[0]
+		l.resetLog.Do(func() {
+			d.o.Logger.Warn("resetting HTTP connections that hold too much memory", "connections", len(v.ended),
+				"tenant", first.tenant, "route", first.route, "client", first.client)
+		})
+	}
+}
+
+var _ dataplane.ShortageReporter = (*Dataplane)(nil)
+
+// Shortages implements dataplane.ShortageReporter. It returns the Routes whose buffers held too much memory.
+func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.shortages.Recent() }
 
 func (d *Dataplane) serverLoad(ctx context.Context) (load Load, answered bool) {
 	limiter, ok := d.o.Server.(TenantLimiter)
@@ -226,16 +332,64 @@ func (d *Dataplane) withDrainingListeners(owners map[netip.AddrPort]lb.TenantID)
 	return all
 }
 
-// listConnections returns the client connections of the listeners, by owner.
-func listConnections(owners map[netip.AddrPort]lb.TenantID) (map[lb.TenantID][]connection, error) {
+// openConnections returns the client connections of the listeners, by owner.
+func openConnections(sockets []socket, owners map[netip.AddrPort]lb.TenantID) map[lb.TenantID][]connection {
 	open := map[lb.TenantID][]connection{}
-	err := eachConnection(func(local, remote netip.AddrPort) bool {
-		if owner, ok := owners[local]; ok {
-			open[owner] = append(open[owner], connection{local, remote})
+	for _, s := range sockets {
+		if owner, ok := owners[s.local]; ok && s.state&openStates != 0 {
+			open[owner] = append(open[owner], s.connection)
 		}
-		return false
-	})
-	return open, err
+	}
+	return open
+}
+
+// knownSockets holds the addresses by which the Server's sockets are found, each with its tenant.
+type knownSockets struct {
+	listeners, endpoints map[netip.AddrPort]lb.TenantID
+	// reported holds the backend connections of long requests, also to endpoints that have been removed.
+	reported map[connection]lb.TenantID
+}
+
+func backendSides(requests []LongRequest) map[connection]lb.TenantID {
+	tenants := make(map[connection]lb.TenantID, len(requests))
+	for _, r := range requests {
+		tenants[r.backendSide()] = lb.TenantID(r.Route.Namespace)
+	}
+	return tenants
+}
+
+func (k knownSockets) includes(c connection) bool {
+	_, isClient := k.listeners[c.local]
+	_, isReported := k.reported[c]
+	_, reachesEndpoint := k.endpoints[c.remote]
+	return isClient || isReported || reachesEndpoint
+}
+
+// ofServer takes the sockets that k includes, and omits those of other programs that connect to the same
+// endpoints. It recognizes the Server by the user that owns the listeners.
+func (k knownSockets) ofServer(sockets []socket) map[connection]serverSocket {
+	users := map[uint32]bool{}
+	for _, s := range sockets {
+		if s.state == listenState {
+			users[s.user] = true
+		}
+	}
+
+	selected := make(map[connection]serverSocket, len(sockets))
+	for _, s := range sockets {
+		owner, isClient := k.listeners[s.local]
+		tenant, isReported := k.reported[s.connection]
+		switch {
+		case s.state == listenState:
+		case isClient:
+			selected[s.connection] = serverSocket{socket: s, tenant: owner, isClient: true}
+		case isReported:
+			selected[s.connection] = serverSocket{socket: s, tenant: tenant}
+		case users[s.user]:
+			selected[s.connection] = serverSocket{socket: s, tenant: k.endpoints[s.remote]}
+		}
+	}
+	return selected
 }
 
 // capacityOf returns how many client connections the Server can carry. It assumes that an external

@@ -25,6 +25,7 @@ const (
 	limitMessage    = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
 	shortageMessage = "refuses or closes connections of this load balancer, or of its heaviest clients, because they hold the " +
 		"largest part of this cluster's connection limit or of the source ports toward a target"
+	bufferMessage = "resets connections of this route, because its slow clients or backends hold the largest part of Envoy's memory"
 	slowedMessage = "failures take longer to detect because your load balancers together exceed their quota of " +
 		"health checks per second; ask the hub administrator to raise it"
 )
@@ -52,7 +53,7 @@ type diagnosis struct {
 	targetFailures  map[dataplane.PoolRef]string
 
 	layer4Limited, httpLimited map[lb.TenantID]time.Time
-	shortages                  map[lb.ObjectRef]bool
+	shortages, routeShortages  map[lb.ObjectRef]bool
 	connectorLimited           map[netip.AddrPort]bool
 	traffic                    traffic
 	// lostPorts holds the ports that fail the path test, and unansweredPorts those that also fail on the peer.
@@ -98,6 +99,9 @@ func (m *Monitor) startRound() *lb.Config {
 	d.round++
 	if reporter := m.options.Layer4.Shortages; reporter != nil {
 		d.shortages = reporter.Shortages()
+	}
+	if reporter := m.options.HTTP.Shortages; reporter != nil {
+		d.routeShortages = reporter.Shortages()
 	}
 
 	m.updateMu.Lock()
@@ -201,6 +205,10 @@ func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed m
 // routeFailure describes the first backend that fails. That is only a warning while another one works.
 func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	var found, limit, warning failure
+	if d.routeShortages[lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(tenant), Name: r.Name}] {
+		limit = failure{reason: clusterv1.ReasonConnectionLimitReached, message: bufferMessage}
+	}
+
 	var anyWorks bool
 	for _, id := range slices.Sorted(maps.Keys(r.Backends)) {
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: id}

@@ -34,7 +34,7 @@ func Bootstrap(socketDir string) []byte {
 		return quoted
 	}
 	return fmt.Appendf(nil, bootstrap, path(adminSocket), path(xdsSocket), validationTable,
-		memoryLimitKey, int64(defaultMemoryLimit), layer7.MaxConnections, inlineHeaders(), latencyBuckets(), idleSwitchKey)
+		memoryLimitKey, int64(defaultMemoryLimit), layer7.MaxConnections, inlineHeaders(), latencyBuckets(), idleSwitchKey, memorySwitchKey)
 }
 
 // inlineHeaders returns a JSON list of the headers that Envoy changes in every request. Envoy reserves
@@ -59,9 +59,13 @@ func inlineHeaders() string {
 // Each flush merges all histograms, so the frequent reads of the statistics must not cause one. Every
 // worker has its own copies, which therefore start with few bins.
 //
-// As its heap grows, Envoy first closes idle connections and the streams with the largest buffers, and
+// As its heap grows, Envoy first resets the complete HTTP/2 responses that clients do not read, which the
+// proxy cannot see. It then closes idle connections and the streams with the largest buffers, and
 // only then refuses work. The last threshold leaves room for memory outside the heap. A connection
 // with many HTTP/2 requests takes turns with the others.
+//
+// Free parts of the heap count toward the memory limit, and sockets cannot use them. By default, they would
+// return to the system only while the heap is large.
 //
 // All tenants share the cluster of the proxy for authentication, so the proxy limits each one instead.
 // While the proxy is down, max_retries bounds the requests that wait for it, and so their memory.
@@ -111,6 +115,7 @@ const bootstrap = `{
     }]
   },
   "inline_headers": %[7]s,
+  "memory_allocator_manager": {"bytes_to_release": 268435456, "memory_release_interval": "1s"},
   "cluster_manager": {"enable_deferred_cluster_creation": true},
   "deferred_stat_options": {"enable_deferred_creation_stats": true},
   "stats_flush_interval": "1s",
@@ -146,6 +151,10 @@ const bootstrap = `{
         "@type": "type.googleapis.com/envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
         "max_heap_size_bytes_runtime": {"runtime_key": %[9]q, "default_value": 1000000000000000}
       }},
+      {"name": "memory_switch", "typed_config": {
+        "@type": "type.googleapis.com/envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
+        "max_heap_size_bytes_runtime": {"runtime_key": %[10]q, "default_value": 1000000000000000}
+      }},
       {"name": "envoy.resource_monitors.global_downstream_max_connections", "typed_config": {
         "@type": "type.googleapis.com/envoy.extensions.resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
         "max_active_downstream_connections": %[6]d
@@ -155,13 +164,24 @@ const bootstrap = `{
       {"name": "envoy.overload_actions.shrink_heap", "triggers": [{"name": "heap", "threshold": {"value": 0.6}}]},
       {
         "name": "envoy.overload_actions.reduce_timeouts",
-        "triggers": [{"name": "heap", "scaled": {"scaling_threshold": 0.6, "saturation_threshold": 0.75}}],
+        "triggers": [
+          {"name": "heap", "scaled": {"scaling_threshold": 0.6, "saturation_threshold": 0.75}},
+          {"name": "memory_switch", "threshold": {"value": 1}}
+        ],
         "typed_config": {
           "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
           "timer_scale_factors": [
             {"timer": "HTTP_DOWNSTREAM_STREAM_IDLE", "min_timeout": "10s"},
             {"timer": "TRANSPORT_SOCKET_CONNECT", "min_timeout": "2s"}
           ]
+        }
+      },
+      {
+        "name": "fairlead.reset_unread_responses",
+        "triggers": [{"name": "heap", "threshold": {"value": 0.5}}],
+        "typed_config": {
+          "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
+          "timer_scale_factors": [{"timer": "HTTP_DOWNSTREAM_STREAM_FLUSH", "min_timeout": "2s"}]
         }
       },
       {
@@ -180,7 +200,10 @@ const bootstrap = `{
         "triggers": [{"name": "heap", "scaled": {"scaling_threshold": 0.65, "saturation_threshold": 0.8}}]
       },
       {"name": "envoy.overload_actions.disable_http_keepalive", "triggers": [{"name": "heap", "threshold": {"value": 0.78}}]},
-      {"name": "envoy.overload_actions.stop_accepting_requests", "triggers": [{"name": "heap", "threshold": {"value": 0.82}}]},
+      {"name": "envoy.overload_actions.stop_accepting_requests", "triggers": [
+        {"name": "heap", "threshold": {"value": 0.82}},
+        {"name": "memory_switch", "threshold": {"value": 1}}
+      ]},
       {"name": "envoy.overload_actions.stop_accepting_connections", "triggers": [{"name": "heap", "threshold": {"value": 0.85}}]}
     ]
   },

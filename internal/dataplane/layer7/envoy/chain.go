@@ -124,9 +124,11 @@ func passthroughFilters(route string, shares []lb.Share, sources []netip.Prefix)
 			Weight: uint32(share.Weight),
 		})
 	}
+	counters := ignoringPeriodicEntries(rejectionCounter(route), dialFailureCounter("URX"))
 	return append(filters, networkFilter("tcp", &tcpproxyv3.TcpProxy{
 		StatPrefix:         passthroughStats(route),
-		AccessLog:          []*accesslogv3.AccessLog{rejectionCounter(route), dialFailureCounter("URX")},
+		AccessLog:          append(counters, passthroughReports(route)),
+		AccessLogOptions:   &tcpproxyv3.TcpProxy_TcpAccessLogOptions{AccessLogFlushInterval: durationpb.New(layer7.LongRequestInterval)},
 		ClusterSpecifier:   &tcpproxyv3.TcpProxy_WeightedClusters{WeightedClusters: weighted},
 		MaxConnectAttempts: wrapperspb.UInt32(maxAttempts),
 		IdleTimeout:        durationpb.New(passthroughIdleTimeout),
@@ -179,6 +181,10 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 	if l.reporting.counters && l.canShareRedirects() {
 		hcm.AccessLog = append(hcm.AccessLog, redirectCounters()...)
 	}
+	hcm.AccessLog = append(ignoringPeriodicEntries(hcm.AccessLog...), liveLog())
+	hcm.AccessLogOptions = &hcmv3.HttpConnectionManager_HcmAccessLogOptions{
+		AccessLogFlushInterval: durationpb.New(layer7.LongRequestInterval),
+	}
 	detectClient(hcm, l.source.TrustedProxies)
 	return networkFilter("http", hcm)
 }
@@ -192,7 +198,6 @@ type reporting struct {
 }
 
 func (r reporting) apply(hcm *hcmv3.HttpConnectionManager) {
-	hcm.AccessLog = []*accesslogv3.AccessLog{liveLog()}
 	if r.counters {
 		hcm.AccessLog = append(hcm.AccessLog, requestCounters()...)
 	}

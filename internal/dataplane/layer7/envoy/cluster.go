@@ -145,7 +145,8 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		CommonLbConfig:       &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{}},
 		CircuitBreakers:      circuitBreakers(use, b),
 
-		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
+		UpstreamBindConfig:            &corev3.BindConfig{SocketOptions: socketOptions()},
 	}
 	if use.kind == forPassthrough {
 		if b.Verify != nil {
@@ -265,7 +266,7 @@ func retryPolicy() *routev3.RetryPolicy {
 func http2Options() *corev3.Http2ProtocolOptions {
 	return &corev3.Http2ProtocolOptions{
 		MaxConcurrentStreams:        wrapperspb.UInt32(layer7.MaxStreams),
-		InitialStreamWindowSize:     wrapperspb.UInt32(256 << 10),
+		InitialStreamWindowSize:     wrapperspb.UInt32(streamWindowBytes),
 		InitialConnectionWindowSize: wrapperspb.UInt32(1 << 20),
 	}
 }

@@ -67,7 +67,8 @@ type Server struct {
 	draining  atomic.Bool
 	changed   chan struct{}
 
-	compressors compressors
+	compressors  compressors
+	longRequests longRequests
 	// progress is signaled when a session starts, ends or completes an update.
 	progress chan struct{}
 	// runningUpdates counts the sessions that are in the middle of an update.

@@ -29,8 +29,13 @@ import (
 // with runtime keys, which drain nothing.
 
 const (
-	// bufferBytes is how much Envoy buffers for a connection before it stops reading from the other side.
-	bufferBytes = 64 << 10
+	// streamWindowBytes is how much Envoy buffers for an HTTP/2 request in each direction.
+	streamWindowBytes = 256 << 10
+	// maxUnsentBytes limits the data in a socket that waits to be sent. The kernel would accept several MiB
+	// for a peer that has stopped reading. Data on its way does not count, so distant peers are not slowed.
+	maxUnsentBytes = 32 << 10
+	// memoryPerWorker covers a worker's caches, and its copies of the clusters and statistics.
+	memoryPerWorker = 8 << 20
 	// memoryPerConnection is an estimate for a TLS connection, with room for the configuration.
 	memoryPerConnection = 64 << 10
 
@@ -41,9 +46,13 @@ const (
 	// guestStatPrefix precedes the tenant in the statistics of its hosts on a shared TLS listener.
 	guestStatPrefix = "guest."
 	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
-	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$|^` + heapStat + `$`
+	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$|` +
+		`^` + heapStat + `$|^` + workersStat + `$|^` + residentStat + `$`
 	// heapStat is the heap's size as a percentage of the memory limit.
 	heapStat = "overload.heap.pressure"
+	// residentStat is the heap's size in bytes, with its free parts.
+	residentStat = "server.memory_physical_size"
+	workersStat  = "server.concurrency"
 
 	// pathCopyHeader is set by markLongPaths. The route table removes it.
 	pathCopyHeader = "x-fairlead-path"
@@ -89,6 +98,16 @@ func needsShortPath(step lb.Step) bool {
 	return scansPath || copiesPath
 }
 
+// socketOptions returns the options of all TCP sockets. Accepted sockets inherit them from their listener.
+func socketOptions() []*corev3.SocketOption {
+	const protocolTCP, notSentLowWatermark = 6, 25 // IPPROTO_TCP and TCP_NOTSENT_LOWAT on Linux
+	return []*corev3.SocketOption{{
+		Level: protocolTCP,
+		Name:  notSentLowWatermark,
+		Value: &corev3.SocketOption_IntValue{IntValue: maxUnsentBytes},
+	}}
+}
+
 // quotaFilter closes new connections while the tenant's runtime key is set. Its bucket has no tokens.
 func quotaFilter(tenant lb.TenantID) *listenerv3.Filter {
 	return networkFilter("quota", &ratelimitv3.LocalRateLimit{
@@ -106,7 +125,9 @@ var _ layer7.TenantLimiter = (*Server)(nil)
 // Load implements layer7.TenantLimiter. While Envoy is replaced, the load of both processes must fit into either.
 func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	sums := map[string]float64{}
-	limit, heapPercent := math.Inf(1), 0.0
+	limit := math.Inf(1)
+	var heapPercent, resident, workers float64
+	var socketBytes int64
 	err := s.eachEnvoy(func(a *admin) error {
 		stats, err := a.gauges(ctx, loadStats)
 		if err != nil {
@@ -127,6 +148,10 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 		}
 		limit = min(limit, memoryLimit(runtime))
 		heapPercent = max(heapPercent, stats[heapStat])
+		resident = max(resident, stats[residentStat])
+		workers = max(workers, stats[workersStat])
+		charged, _ := strconv.ParseInt(runtime[socketBytesKey], 10, 64) // The key is not always set.
+		socketBytes += charged
 		return nil
 	})
 	if err != nil {
@@ -136,7 +161,10 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	s.reserved.setMemoryLimit(limit)
 	s.compressors.setMemoryLimit(limit)
 	return layer7.Load{
-		Capacity:      int(limit / memoryPerConnection),
+		Capacity:      int(max(limit-workers*memoryPerWorker, limit/2) / memoryPerConnection),
+		MemoryLimit:   int64(limit),
+		ResidentHeap:  int64(resident),
+		SocketBytes:   socketBytes,
 		MemoryPercent: int(heapPercent),
 		Tenants:       tenantLoads(sums),
 	}, nil
@@ -204,12 +232,15 @@ func (s *Server) refuseIn(ctx context.Context, a *admin, refusals map[lb.TenantI
 	}
 
 	changes := refusalKeys(refusals, s.desiredBackends())
+	if s.longRequests.wanted.Load() {
+		changes[reportKey] = "100"
+	}
 	for key, value := range current {
 		wanted, isWanted := changes[key]
 		switch {
 		case isWanted && wanted == value:
 			delete(changes, key)
-		case !isWanted && (strings.HasPrefix(key, refuseKeyPrefix) || strings.HasPrefix(key, breakerKeyPrefix)):
+		case !isWanted && (key == reportKey || strings.HasPrefix(key, refuseKeyPrefix) || strings.HasPrefix(key, breakerKeyPrefix)):
 			changes[key] = ""
 		}
 	}

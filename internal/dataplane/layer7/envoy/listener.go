@@ -109,7 +109,8 @@ func (l *listener) assemblePlain() {
 		}}},
 
 		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
-		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
+		SocketOptions:                 socketOptions(),
 	}))
 }
 
@@ -186,7 +187,8 @@ func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
 		FcdsConfig:         &listenerv3.Listener_FcdsConfig{ConfigSource: fromStream()},
 
 		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
-		PerConnectionBufferLimitBytes: wrapperspb.UInt32(bufferBytes),
+		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
+		SocketOptions:                 socketOptions(),
 	})
 	l.resource = newResource(listenerType, name, encoded)
 }

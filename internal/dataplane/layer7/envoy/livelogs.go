@@ -6,19 +6,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
-	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	datav3 "github.com/envoyproxy/go-control-plane/envoy/data/accesslog/v3"
 	grpclogv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/grpc/v3"
 	tometadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_to_metadata/v3"
 	logservicev3 "github.com/envoyproxy/go-control-plane/envoy/service/accesslog/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
-	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -71,19 +67,18 @@ func hasMark(key string) *matcherv3.MetadataMatcher {
 	}
 }
 
+// liveLog returns the logger for the marked requests. It also reports long requests.
 func liveLog() *accesslogv3.AccessLog {
 	logger := newAccessLog("live", &grpclogv3.HttpGrpcAccessLogConfig{
-		CommonConfig: &grpclogv3.CommonGrpcAccessLogConfig{
-			LogName:             "live",
-			GrpcService:         &corev3.GrpcService{TargetSpecifier: proxyService()},
-			BufferFlushInterval: durationpb.New(200 * time.Millisecond),
-			CustomTags:          []*tracingv3.CustomTag{reasonTag()},
-		},
+		CommonConfig:                   logToProxy(reasonTag()),
 		AdditionalResponseHeadersToLog: []string{grpcStatusHeader},
 	})
 
-	logger.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{
+	isMarked := &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_MetadataFilter{
 		MetadataFilter: &accesslogv3.MetadataFilter{Matcher: hasMark(savedMethod), MatchIfKeyNotFound: wrapperspb.Bool(false)},
+	}}
+	logger.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_OrFilter{
+		OrFilter: &accesslogv3.OrFilter{Filters: []*accesslogv3.AccessLogFilter{whenEnded(isMarked), isReportedLongRequest()}},
 	}}
 	return logger
 }
@@ -146,7 +141,7 @@ func (s *Server) SetLogged(routes []lb.ObjectRef, sink telemetry.LogSink) error 
 	return nil
 }
 
-// StreamAccessLogs receives the marked requests of one of Envoy's workers.
+// StreamAccessLogs receives the marked and the long requests of one of Envoy's workers.
 func (v service) StreamAccessLogs(stream logservicev3.AccessLogService_StreamAccessLogsServer) error {
 	for {
 		message := &logservicev3.StreamAccessLogsMessage{}
@@ -156,7 +151,13 @@ func (v service) StreamAccessLogs(stream logservicev3.AccessLogService_StreamAcc
 
 		selection := v.server.logged.Load()
 		for _, in := range message.GetHttpLogs().GetLogEntry() {
-			selection.Log(parseRouteName(in.GetCommonProperties().GetRouteName()), logEntry(in))
+			v.server.longRequests.recordHTTP(in)
+			if !isPeriodic(in.GetCommonProperties()) {
+				selection.Log(parseRouteName(in.GetCommonProperties().GetRouteName()), logEntry(in))
+			}
+		}
+		for _, in := range message.GetTcpLogs().GetLogEntry() {
+			v.server.longRequests.recordTCP(in)
 		}
 	}
 }

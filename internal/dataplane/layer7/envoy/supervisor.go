@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,10 @@ const (
 	exitTime = 5 * time.Second
 )
 
+// DefaultWorkers limits Envoy's own default, which is the number of the host's CPUs. Each worker keeps its own
+// idle connection to every Pod, so many workers need much memory and rarely reuse a connection.
+const DefaultWorkers = 4
+
 var errRejected = errors.New("this Envoy rejects configuration that the previous one serves; check the proxy's logs")
 
 // Supervisor is the parent process of one Envoy. It does what Envoy cannot do itself: it drains on SIGTERM, and
@@ -43,8 +48,11 @@ type Supervisor struct {
 	Command []string
 	// MemoryLimit is in bytes. Zero selects the default.
 	MemoryLimit int64
-	DrainTime   time.Duration
-	Logger      *slog.Logger
+	// Workers is the number of worker threads. Zero selects one for each CPU, up to DefaultWorkers.
+	// A --concurrency in Command overrides it.
+	Workers   int
+	DrainTime time.Duration
+	Logger    *slog.Logger
 	// HealthAddress is optional. The supervisors of a host share it.
 	HealthAddress string
 }
@@ -108,6 +116,7 @@ func (s Supervisor) Run(ctx context.Context) error {
 			_ = envoy.Process.Kill() // It may have exited.
 		}
 	}()
+	go s.watchMemory(running, a)
 	go func() {
 		if isRejected(running, a) {
 			s.drain(running, a)
@@ -147,15 +156,18 @@ func serveHealth(ctx context.Context, address string) (*http.Server, error) {
 	return server, nil
 }
 
-func (s Supervisor) command(ctx context.Context, socket string) *exec.Cmd {
-	limit := s.MemoryLimit
-	if limit == 0 {
-		limit = defaultMemoryLimit
-	}
-	overrides := fmt.Sprintf("{admin: {address: {pipe: {path: %q}}}, node: {metadata: {%s: %q}}, %s}",
-		socket, idField, s.ID, memoryLimitField(strconv.FormatInt(limit, 10)))
+func (s Supervisor) memoryLimit() int64 { return cmp.Or(s.MemoryLimit, defaultMemoryLimit) }
 
-	c := exec.CommandContext(ctx, s.Command[0], slices.Concat(s.Command[1:], []string{"--config-yaml", overrides})...)
+func (s Supervisor) command(ctx context.Context, socket string) *exec.Cmd {
+	overrides := fmt.Sprintf("{admin: {address: {pipe: {path: %q}}}, node: {metadata: {%s: %q}}, %s}",
+		socket, idField, s.ID, memoryLimitField(strconv.FormatInt(s.memoryLimit(), 10)))
+	args := slices.Concat(s.Command[1:], []string{"--config-yaml", overrides})
+	if !slices.Contains(args, "--concurrency") {
+		workers := cmp.Or(s.Workers, min(runtime.GOMAXPROCS(0), DefaultWorkers))
+		args = append(args, "--concurrency", strconv.Itoa(workers))
+	}
+
+	c := exec.CommandContext(ctx, s.Command[0], args...)
 	c.Stdout, c.Stderr = os.Stdout, os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }

@@ -36,6 +36,10 @@ listener_filters:
 listener_filters_timeout: 10s
 name: 192.0.2.1:443
 per_connection_buffer_limit_bytes: 65536
+socket_options:
+- int_value: "32768"
+  level: "6"
+  name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -58,35 +62,12 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       access_log:
       - filter:
-          metadata_filter:
-            match_if_key_not_found: false
-            matcher:
-              filter: fairlead
-              path:
-              - key: method
-              value:
-                present_match: true
-        name: live
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
-          additional_response_headers_to_log:
-          - grpc-status
-          common_config:
-            buffer_flush_interval: 0.200s
-            custom_tags:
-            - metadata:
-                kind:
-                  route: {}
-                metadata_key:
-                  key: fairlead
-                  path:
-                  - key: reason
-              tag: reason
-            grpc_service:
-              envoy_grpc:
-                cluster_name: fairlead.xds
-            log_name: live
-      - name: counters
+          log_type_filter:
+            exclude: true
+            types:
+            - DownstreamPeriodic
+            - TcpPeriodic
+        name: counters
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
           counters:
@@ -113,11 +94,18 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              op: NE
-              value:
-                default_value: 101
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  op: NE
+                  value:
+                    default_value: 101
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -133,9 +121,16 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          response_flag_filter:
-            flags:
-            - UF
+          and_filter:
+            filters:
+            - response_flag_filter:
+                flags:
+                - UF
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: unreachable
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -151,10 +146,17 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              value:
-                default_value: 308
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 308
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: counters
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -185,10 +187,17 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              value:
-                default_value: 308
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 308
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -204,6 +213,58 @@ filter_chains:
             enable_eviction: true
             prefix: route
             sharing_name: route
+      - filter:
+          or_filter:
+            filters:
+            - and_filter:
+                filters:
+                - metadata_filter:
+                    match_if_key_not_found: false
+                    matcher:
+                      filter: fairlead
+                      path:
+                      - key: method
+                      value:
+                        present_match: true
+                - log_type_filter:
+                    exclude: true
+                    types:
+                    - DownstreamPeriodic
+                    - TcpPeriodic
+            - and_filter:
+                filters:
+                - duration_filter:
+                    comparison:
+                      op: GE
+                      value:
+                        default_value: 490
+                - runtime_filter:
+                    runtime_key: fairlead.report_long_requests
+                    use_independent_randomness: true
+        name: live
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
+          common_config:
+            buffer_flush_interval: 0.100s
+            custom_tags:
+            - metadata:
+                kind:
+                  route: {}
+                metadata_key:
+                  key: fairlead
+                  path:
+                  - key: reason
+              tag: reason
+            - tag: listener
+              value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+            grpc_service:
+              envoy_grpc:
+                cluster_name: fairlead.xds
+            log_name: live
+      access_log_options:
+        access_log_flush_interval: 0.500s
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
@@ -497,6 +558,10 @@ listener_filters:
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
+socket_options:
+- int_value: "32768"
+  level: "6"
+  name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -514,13 +579,20 @@ filters:
     '@type': type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy
     access_log:
     - filter:
-        response_flag_filter:
-          flags:
-          - UH
-          - UO
-          - NC
-          - NR
-          - URX
+        and_filter:
+          filters:
+          - response_flag_filter:
+              flags:
+              - UH
+              - UO
+              - NC
+              - NR
+              - URX
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: rejections
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -536,9 +608,16 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        response_flag_filter:
-          flags:
-          - URX
+        and_filter:
+          filters:
+          - response_flag_filter:
+              flags:
+              - URX
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: unreachable
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -553,6 +632,33 @@ filters:
           enable_eviction: true
           prefix: route
           sharing_name: route
+    - filter:
+        and_filter:
+          filters:
+          - duration_filter:
+              comparison:
+                op: GE
+                value:
+                  default_value: 490
+          - runtime_filter:
+              runtime_key: fairlead.report_long_requests
+              use_independent_randomness: true
+      name: live
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.TcpGrpcAccessLogConfig
+        common_config:
+          buffer_flush_interval: 0.100s
+          custom_tags:
+          - tag: route
+            value: prod/passthrough-jrbkdazrms
+          - tag: listener
+            value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+          log_name: live
+    access_log_options:
+      access_log_flush_interval: 0.500s
     idle_timeout: 7200s
     max_connect_attempts: 3
     stat_prefix: route/prod/passthrough-jrbkdazrms
@@ -830,6 +936,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -874,6 +985,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -909,6 +1025,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -956,6 +1077,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -994,6 +1120,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1028,6 +1159,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1046,6 +1182,11 @@ eds_cluster_config:
 name: tcp/prod/Route/passthrough-jrbkdazrms/web:80
 per_connection_buffer_limit_bytes: 65536
 type: EDS
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1090,6 +1231,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1125,6 +1271,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/passthrough-jrbkdazrms/web:80

@@ -62,6 +62,10 @@ listener_filters:
 listener_filters_timeout: 10s
 name: 192.0.2.1:443
 per_connection_buffer_limit_bytes: 65536
+socket_options:
+- int_value: "32768"
+  level: "6"
+  name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -84,35 +88,12 @@ filter_chains:
       '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
       access_log:
       - filter:
-          metadata_filter:
-            match_if_key_not_found: false
-            matcher:
-              filter: fairlead
-              path:
-              - key: method
-              value:
-                present_match: true
-        name: live
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
-          additional_response_headers_to_log:
-          - grpc-status
-          common_config:
-            buffer_flush_interval: 0.200s
-            custom_tags:
-            - metadata:
-                kind:
-                  route: {}
-                metadata_key:
-                  key: fairlead
-                  path:
-                  - key: reason
-              tag: reason
-            grpc_service:
-              envoy_grpc:
-                cluster_name: fairlead.xds
-            log_name: live
-      - name: counters
+          log_type_filter:
+            exclude: true
+            types:
+            - DownstreamPeriodic
+            - TcpPeriodic
+        name: counters
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
           counters:
@@ -139,11 +120,18 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              op: NE
-              value:
-                default_value: 101
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  op: NE
+                  value:
+                    default_value: 101
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -159,9 +147,16 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          response_flag_filter:
-            flags:
-            - UF
+          and_filter:
+            filters:
+            - response_flag_filter:
+                flags:
+                - UF
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: unreachable
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -177,10 +172,17 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              value:
-                default_value: 308
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 308
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: counters
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -211,10 +213,17 @@ filter_chains:
             prefix: route
             sharing_name: route
       - filter:
-          status_code_filter:
-            comparison:
-              value:
-                default_value: 308
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 308
+            - log_type_filter:
+                exclude: true
+                types:
+                - DownstreamPeriodic
+                - TcpPeriodic
         name: latency
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -230,6 +239,58 @@ filter_chains:
             enable_eviction: true
             prefix: route
             sharing_name: route
+      - filter:
+          or_filter:
+            filters:
+            - and_filter:
+                filters:
+                - metadata_filter:
+                    match_if_key_not_found: false
+                    matcher:
+                      filter: fairlead
+                      path:
+                      - key: method
+                      value:
+                        present_match: true
+                - log_type_filter:
+                    exclude: true
+                    types:
+                    - DownstreamPeriodic
+                    - TcpPeriodic
+            - and_filter:
+                filters:
+                - duration_filter:
+                    comparison:
+                      op: GE
+                      value:
+                        default_value: 490
+                - runtime_filter:
+                    runtime_key: fairlead.report_long_requests
+                    use_independent_randomness: true
+        name: live
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+          additional_response_headers_to_log:
+          - grpc-status
+          common_config:
+            buffer_flush_interval: 0.100s
+            custom_tags:
+            - metadata:
+                kind:
+                  route: {}
+                metadata_key:
+                  key: fairlead
+                  path:
+                  - key: reason
+              tag: reason
+            - tag: listener
+              value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+            grpc_service:
+              envoy_grpc:
+                cluster_name: fairlead.xds
+            log_name: live
+      access_log_options:
+        access_log_flush_interval: 0.500s
       common_http_protocol_options:
         idle_timeout: 300s
         max_connection_duration: 600s
@@ -523,6 +584,10 @@ listener_filters:
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
+socket_options:
+- int_value: "32768"
+  level: "6"
+  name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -540,35 +605,12 @@ filters:
     '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
     access_log:
     - filter:
-        metadata_filter:
-          match_if_key_not_found: false
-          matcher:
-            filter: fairlead
-            path:
-            - key: method
-            value:
-              present_match: true
-      name: live
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
-        additional_response_headers_to_log:
-        - grpc-status
-        common_config:
-          buffer_flush_interval: 0.200s
-          custom_tags:
-          - metadata:
-              kind:
-                route: {}
-              metadata_key:
-                key: fairlead
-                path:
-                - key: reason
-            tag: reason
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-          log_name: live
-    - name: counters
+        log_type_filter:
+          exclude: true
+          types:
+          - DownstreamPeriodic
+          - TcpPeriodic
+      name: counters
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
         counters:
@@ -595,11 +637,18 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        status_code_filter:
-          comparison:
-            op: NE
-            value:
-              default_value: 101
+        and_filter:
+          filters:
+          - status_code_filter:
+              comparison:
+                op: NE
+                value:
+                  default_value: 101
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -615,9 +664,16 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        response_flag_filter:
-          flags:
-          - UF
+        and_filter:
+          filters:
+          - response_flag_filter:
+              flags:
+              - UF
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: unreachable
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -632,6 +688,58 @@ filters:
           enable_eviction: true
           prefix: route
           sharing_name: route
+    - filter:
+        or_filter:
+          filters:
+          - and_filter:
+              filters:
+              - metadata_filter:
+                  match_if_key_not_found: false
+                  matcher:
+                    filter: fairlead
+                    path:
+                    - key: method
+                    value:
+                      present_match: true
+              - log_type_filter:
+                  exclude: true
+                  types:
+                  - DownstreamPeriodic
+                  - TcpPeriodic
+          - and_filter:
+              filters:
+              - duration_filter:
+                  comparison:
+                    op: GE
+                    value:
+                      default_value: 490
+              - runtime_filter:
+                  runtime_key: fairlead.report_long_requests
+                  use_independent_randomness: true
+      name: live
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
+        common_config:
+          buffer_flush_interval: 0.100s
+          custom_tags:
+          - metadata:
+              kind:
+                route: {}
+              metadata_key:
+                key: fairlead
+                path:
+                - key: reason
+            tag: reason
+          - tag: listener
+            value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+          log_name: live
+    access_log_options:
+      access_log_flush_interval: 0.500s
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
@@ -949,35 +1057,12 @@ filters:
     '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
     access_log:
     - filter:
-        metadata_filter:
-          match_if_key_not_found: false
-          matcher:
-            filter: fairlead
-            path:
-            - key: method
-            value:
-              present_match: true
-      name: live
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
-        additional_response_headers_to_log:
-        - grpc-status
-        common_config:
-          buffer_flush_interval: 0.200s
-          custom_tags:
-          - metadata:
-              kind:
-                route: {}
-              metadata_key:
-                key: fairlead
-                path:
-                - key: reason
-            tag: reason
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-          log_name: live
-    - name: counters
+        log_type_filter:
+          exclude: true
+          types:
+          - DownstreamPeriodic
+          - TcpPeriodic
+      name: counters
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
         counters:
@@ -1004,11 +1089,18 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        status_code_filter:
-          comparison:
-            op: NE
-            value:
-              default_value: 101
+        and_filter:
+          filters:
+          - status_code_filter:
+              comparison:
+                op: NE
+                value:
+                  default_value: 101
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1024,9 +1116,16 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        response_flag_filter:
-          flags:
-          - UF
+        and_filter:
+          filters:
+          - response_flag_filter:
+              flags:
+              - UF
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: unreachable
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1041,6 +1140,58 @@ filters:
           enable_eviction: true
           prefix: route
           sharing_name: route
+    - filter:
+        or_filter:
+          filters:
+          - and_filter:
+              filters:
+              - metadata_filter:
+                  match_if_key_not_found: false
+                  matcher:
+                    filter: fairlead
+                    path:
+                    - key: method
+                    value:
+                      present_match: true
+              - log_type_filter:
+                  exclude: true
+                  types:
+                  - DownstreamPeriodic
+                  - TcpPeriodic
+          - and_filter:
+              filters:
+              - duration_filter:
+                  comparison:
+                    op: GE
+                    value:
+                      default_value: 490
+              - runtime_filter:
+                  runtime_key: fairlead.report_long_requests
+                  use_independent_randomness: true
+      name: live
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
+        common_config:
+          buffer_flush_interval: 0.100s
+          custom_tags:
+          - metadata:
+              kind:
+                route: {}
+              metadata_key:
+                key: fairlead
+                path:
+                - key: reason
+            tag: reason
+          - tag: listener
+            value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+          log_name: live
+    access_log_options:
+      access_log_flush_interval: 0.500s
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
@@ -1358,35 +1509,12 @@ filters:
     '@type': type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
     access_log:
     - filter:
-        metadata_filter:
-          match_if_key_not_found: false
-          matcher:
-            filter: fairlead
-            path:
-            - key: method
-            value:
-              present_match: true
-      name: live
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
-        additional_response_headers_to_log:
-        - grpc-status
-        common_config:
-          buffer_flush_interval: 0.200s
-          custom_tags:
-          - metadata:
-              kind:
-                route: {}
-              metadata_key:
-                key: fairlead
-                path:
-                - key: reason
-            tag: reason
-          grpc_service:
-            envoy_grpc:
-              cluster_name: fairlead.xds
-          log_name: live
-    - name: counters
+        log_type_filter:
+          exclude: true
+          types:
+          - DownstreamPeriodic
+          - TcpPeriodic
+      name: counters
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
         counters:
@@ -1413,11 +1541,18 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        status_code_filter:
-          comparison:
-            op: NE
-            value:
-              default_value: 101
+        and_filter:
+          filters:
+          - status_code_filter:
+              comparison:
+                op: NE
+                value:
+                  default_value: 101
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: latency
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1433,9 +1568,16 @@ filters:
           prefix: route
           sharing_name: route
     - filter:
-        response_flag_filter:
-          flags:
-          - UF
+        and_filter:
+          filters:
+          - response_flag_filter:
+              flags:
+              - UF
+          - log_type_filter:
+              exclude: true
+              types:
+              - DownstreamPeriodic
+              - TcpPeriodic
       name: unreachable
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config
@@ -1450,6 +1592,58 @@ filters:
           enable_eviction: true
           prefix: route
           sharing_name: route
+    - filter:
+        or_filter:
+          filters:
+          - and_filter:
+              filters:
+              - metadata_filter:
+                  match_if_key_not_found: false
+                  matcher:
+                    filter: fairlead
+                    path:
+                    - key: method
+                    value:
+                      present_match: true
+              - log_type_filter:
+                  exclude: true
+                  types:
+                  - DownstreamPeriodic
+                  - TcpPeriodic
+          - and_filter:
+              filters:
+              - duration_filter:
+                  comparison:
+                    op: GE
+                    value:
+                      default_value: 490
+              - runtime_filter:
+                  runtime_key: fairlead.report_long_requests
+                  use_independent_randomness: true
+      name: live
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.access_loggers.grpc.v3.HttpGrpcAccessLogConfig
+        additional_response_headers_to_log:
+        - grpc-status
+        common_config:
+          buffer_flush_interval: 0.100s
+          custom_tags:
+          - metadata:
+              kind:
+                route: {}
+              metadata_key:
+                key: fairlead
+                path:
+                - key: reason
+            tag: reason
+          - tag: listener
+            value: '%DOWNSTREAM_DIRECT_LOCAL_ADDRESS%'
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+          log_name: live
+    access_log_options:
+      access_log_flush_interval: 0.500s
     common_http_protocol_options:
       idle_timeout: 300s
       max_connection_duration: 600s
@@ -2386,6 +2580,11 @@ typed_extension_protocol_options:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
       retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928

@@ -1,0 +1,387 @@
+package layer7
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// A transfer whose receiver is slower than its sender fills the buffers between them. The kernel enlarges
+// those of a fast connection to several MiB, and charges them to the Server's memory limit. Small fixed
+// buffers would make distant peers slow, so the proxy lets them grow, and resets the connections of the
+// heaviest user when memory runs short.
+//
+// The socket table shows how much each socket holds, but not which client connection a backend connection
+// belongs to, nor which tenant a client of a shared listener talks to. Both matter: Envoy does not notice
+// the reset of a socket from which it has stopped reading, and frees nothing until the other side of the
+// request closes. So while memory is short, the Server reports its long requests with both of their sockets.
+
+// These are percentages of the Server's memory limit.
+const (
+	// The Server reports its long requests if its sockets hold more than reportSocketPercent, or if it uses
+	// more than reportPercent in total.
+	reportSocketPercent, reportPercent = 5, 50
+	// bufferPercent is the total use up to which buffers may grow. The rest absorbs the growth between two rounds.
+	bufferPercent = 60
+	// minBufferPercent is available for buffers even if the configuration and the connections use more than that.
+	minBufferPercent = 8
+	// refusePercent is the total use above which a tenant whose connections are reset gets no new requests.
+	refusePercent = 65
+	// hiddenPercent is how much of the Server's socket memory may be missing from the socket table.
+	hiddenPercent = 5
+)
+
+const (
+	// BufferBytes is how much a Server buffers for a connection before it stops reading from the other side.
+	BufferBytes = 64 << 10
+	// minTransferBytes protects ordinary requests, whose data only passes through the buffers.
+	minTransferBytes = 16 << 10
+
+	// LongRequestInterval is the age at which a Server first reports a request, and the time between its reports.
+	LongRequestInterval = 500 * time.Millisecond
+	// reportDelay is the time within which a request, or its end, is normally reported.
+	reportDelay = 3 * LongRequestInterval
+	// reportTime is how long the reports continue after memory was last short.
+	reportTime = 10 * time.Second
+)
+
+// RequestReporter is a TenantLimiter that can list its long requests.
+type RequestReporter interface {
+	// ReportLongRequests switches the reports on or off with the next call of Refuse.
+	ReportLongRequests(on bool)
+	// LongRequests returns the running requests, WebSockets and passthrough connections that are older
+	// than LongRequestInterval. It does not wait for the Server.
+	LongRequests() []LongRequest
+}
+
+// LongRequest is a Server's last report about a request.
+type LongRequest struct {
+	// Route is empty if the request matches none.
+	Route lb.ObjectRef
+	// Client differs from the peer of the socket behind a trusted proxy.
+	Client netip.Addr
+	// These are the addresses of the two sockets. Those of the backend are zero while the request has none.
+	ClientLocal, ClientRemote, BackendLocal, BackendRemote netip.AddrPort
+	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window.
+	Unsent   int64
+	Reported time.Time
+}
+
+func (r *LongRequest) clientSide() connection  { return connection{r.ClientLocal, r.ClientRemote} }
+func (r *LongRequest) backendSide() connection { return connection{r.BackendLocal, r.BackendRemote} }
+
+// serverSocket is a socket of the Server.
+type serverSocket struct {
+	socket
+	// tenant owns the listener or the backend. It is sharedListener if it is not known.
+	tenant lb.TenantID
+	// isClient is false for a connection to a backend.
+	isClient bool
+}
+
+// transfer is what one reset frees: a client connection with its requests and their backend connections,
+// or a single socket for which no request has been reported.
+type transfer struct {
+	tenant lb.TenantID
+	// route and client are zero if they are not known.
+	route  string
+	client netip.Prefix
+	// bytes is the memory of the sockets, plus heap, which estimates that of the Server's own buffers.
+	bytes, heap int64
+	// resets holds the sockets that must be reset to free the memory.
+	resets []connection
+	// lingering is the part of bytes that stays in use after those resets, until a report names the other side.
+	lingering int64
+}
+
+// resetSocket is a socket that the proxy has reset.
+type resetSocket struct {
+	at        time.Time
+	lingering int64
+}
+
+// bufferLimiter decides which transfers hold too much memory. It does no I/O.
+type bufferLimiter struct {
+	// reportUntil is when the Server can stop reporting its long requests.
+	reportUntil time.Time
+	// reset holds the sockets that the proxy has recently reset, and lastReset their tenants.
+	reset     map[connection]resetSocket
+	lastReset map[lb.TenantID]time.Time
+	// missingSince holds the sockets of reported requests that are not in the socket table.
+	missingSince map[connection]time.Time
+	// usage is from the last round.
+	usage map[lb.TenantID]dataplane.BufferUsage
+}
+
+func newBufferLimiter() *bufferLimiter {
+	return &bufferLimiter{reset: map[connection]resetSocket{}, lastReset: map[lb.TenantID]time.Time{}}
+}
+
+// bufferVerdict is the result of one round.
+type bufferVerdict struct {
+	resets map[connection]bool
+	// ended holds the transfers that are reset because their tenant is above its share.
+	ended []*transfer
+	// broken holds the Routes of the requests that are reset because they have lost their other socket.
+	broken []lb.ObjectRef
+	// memoryPercent is the part of its memory limit that the Server uses, with its sockets.
+	memoryPercent int
+	// refused holds the tenants that get no new requests.
+	refused map[lb.TenantID]bool
+	report  bool
+}
+
+// decide takes the Server's sockets and its last reports.
+func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, requests []LongRequest, now time.Time) bufferVerdict {
+	percentOfLimit := func(percent int) int64 { return load.MemoryLimit * int64(percent) / 100 }
+	v := bufferVerdict{resets: map[connection]bool{}, refused: map[lb.TenantID]bool{}}
+
+	var visible int64
+	for _, s := range sockets {
+		visible += s.memory
+	}
+	heap := percentOfLimit(load.MemoryPercent)
+	socketBytes := max(visible+b.lingeringBytes(now), load.SocketBytes)
+	v.memoryPercent = int(100 * (heap + socketBytes) / load.MemoryLimit)
+
+	if socketBytes > percentOfLimit(reportSocketPercent) || v.memoryPercent > reportPercent {
+		b.reportUntil = now.Add(reportTime)
+	}
+	v.report = now.Before(b.reportUntil)
+
+	hasHiddenMemory := load.SocketBytes-visible > percentOfLimit(hiddenPercent)
+	requests = b.endBrokenRequests(&v, sockets, requests, hasHiddenMemory, now)
+	transfers := transfersOf(sockets, requests, v.resets)
+
+	// The rest of the heap holds the configuration and the connections, which have their own limits. Its
+	// freed parts count too, because sockets cannot use them, and they return to the system only after minutes.
+	otherHeap := max(heap, load.ResidentHeap)
+	for _, t := range transfers {
+		otherHeap -= t.heap
+	}
+	budget := max(percentOfLimit(bufferPercent)-max(otherHeap, 0), percentOfLimit(minBufferPercent))
+
+	v.ended = heaviestTransfers(transfers, budget)
+	for _, t := range v.ended {
+		b.lastReset[t.tenant] = now
+		for _, c := range t.resets {
+			v.resets[c] = true
+			b.reset[c] = resetSocket{at: now, lingering: t.lingering}
+		}
+	}
+
+	b.updateUsage(transfers, v.ended)
+
+	maps.DeleteFunc(b.lastReset, func(_ lb.TenantID, at time.Time) bool { return now.Sub(at) > reportDelay })
+	for id := range b.lastReset {
+		if v.memoryPercent > refusePercent && id != sharedListener {
+			v.refused[id] = true
+		}
+	}
+	return v
+}
+
+// lingeringBytes returns the memory of the reset sockets that the Server probably has not closed yet.
+func (b *bufferLimiter) lingeringBytes(now time.Time) (bytes int64) {
+	for _, s := range b.reset {
+		if now.Sub(s.at) < reportDelay {
+			bytes += s.lingering
+		}
+	}
+	return bytes
+}
+
+// endBrokenRequests resets the remaining socket of each request that has lost one, and returns the other
+// requests. A socket that is reset leaves the socket table, although it may still hold memory. If a peer has
+// reset it, the request can be finishing normally, so it ends only if such memory has accumulated.
+func (b *bufferLimiter) endBrokenRequests(
+	v *bufferVerdict, sockets map[connection]serverSocket, requests []LongRequest, hasHiddenMemory bool, now time.Time,
+) (intact []LongRequest) {
+	maps.DeleteFunc(b.reset, func(c connection, s resetSocket) bool {
+		_, isReused := sockets[c]
+		return isReused || now.Sub(s.at) > reportTime
+	})
+
+	missingSince := map[connection]time.Time{}
+	isLost := func(r *LongRequest, c connection) bool {
+		if _, exists := sockets[c]; exists || c == (connection{}) {
+			return false
+		}
+		if s, wasReset := b.reset[c]; wasReset {
+			b.reset[c] = resetSocket{at: s.at}
+			return true
+		}
+		missingSince[c] = cmp.Or(b.missingSince[c], now)
+		return hasHiddenMemory && r.Reported.Sub(missingSince[c]) > LongRequestInterval
+	}
+
+	for _, r := range requests {
+		_, hasClient := sockets[r.clientSide()]
+		switch {
+		case isLost(&r, r.backendSide()):
+			v.resets[r.clientSide()] = true
+			v.broken = append(v.broken, r.Route)
+		case isLost(&r, r.clientSide()):
+			// A report from well after the reset shows that the Server has not noticed it.
+			if r.Reported.Sub(b.reset[r.clientSide()].at) > LongRequestInterval/2 {
+				v.resets[r.backendSide()] = true
+				v.broken = append(v.broken, r.Route)
+			}
+		case hasClient:
+			intact = append(intact, r)
+		}
+	}
+	b.missingSince = missingSince
+	return intact
+}
+
+// transfersOf groups the sockets by the reported requests. It omits those that are already being reset.
+func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool) (transfers []*transfer) {
+	byClient := map[connection]*transfer{}
+	grouped := maps.Clone(resets)
+	for _, r := range requests {
+		client := sockets[r.clientSide()]
+		if resets[client.connection] {
+			grouped[r.backendSide()] = true
+			continue
+		}
+
+		t := byClient[client.connection]
+		if t == nil {
+			t = &transfer{
+				tenant: cmp.Or(lb.TenantID(r.Route.Namespace), client.tenant),
+				route:  r.Route.Name,
+				client: fairshare.Client(r.Client),
+				resets: []connection{client.connection},
+			}
+			t.add(client)
+			byClient[client.connection] = t
+			grouped[client.connection] = true
+			transfers = append(transfers, t)
+		}
+		t.bytes += r.Unsent
+		t.heap += r.Unsent
+
+		backend, exists := sockets[r.backendSide()]
+		if exists && !grouped[backend.connection] {
+			t.add(backend)
+			grouped[backend.connection] = true
+		}
+		// The Server notices the reset of a client unless it has stopped reading from it. Otherwise the
+		// backend connection is spared, because with HTTP/2 it also carries the requests of other clients.
+		if exists && client.unread >= minTransferBytes {
+			t.resets = append(t.resets, backend.connection)
+		}
+	}
+
+	for c, s := range sockets {
+		if grouped[c] || s.memory == 0 {
+			continue
+		}
+		t := &transfer{tenant: s.tenant, resets: []connection{c}, lingering: s.unread}
+		if s.isClient {
+			t.client = fairshare.Client(c.remote.Addr())
+		}
+		t.add(s)
+		transfers = append(transfers, t)
+	}
+	return transfers
+}
+
+func (t *transfer) add(s serverSocket) {
+	t.bytes += s.memory
+	// The Server stops reading when its own buffer is full. The last read can add as much again.
+	if s.unread >= minTransferBytes {
+		t.bytes += 2 * BufferBytes
+		t.heap += 2 * BufferBytes
+	}
+}
+
+// heaviestTransfers returns the transfers that must end so that each tenant is within its share of the
+// budget. The tenant that holds the most loses first, because that can make enough room for the others.
+func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) {
+	var total int64
+	held := map[lb.TenantID]int64{}
+	candidates := map[lb.TenantID][]*transfer{}
+	for _, t := range transfers {
+		total += t.bytes
+		held[t.tenant] += t.bytes
+		if t.bytes >= minTransferBytes {
+			candidates[t.tenant] = append(candidates[t.tenant], t)
+		}
+	}
+
+	isSorted := map[lb.TenantID]bool{}
+	for len(candidates) > 0 {
+		id := slices.MaxFunc(slices.Collect(maps.Keys(candidates)), func(a, b lb.TenantID) int { return cmp.Compare(held[a], held[b]) })
+		if int(held[id]) <= dataplane.TenantShare(int(budget), int(total-held[id])) {
+			break
+		}
+		if !isSorted[id] {
+			sortHeaviestFirst(candidates[id])
+			isSorted[id] = true
+		}
+
+		t := candidates[id][0]
+		ended = append(ended, t)
+		total -= t.bytes
+		held[id] -= t.bytes
+		candidates[id] = candidates[id][1:]
+		if len(candidates[id]) == 0 {
+			delete(candidates, id)
+		}
+	}
+	return ended
+}
+
+// sortHeaviestFirst orders the transfers of a tenant by what their Route and their client hold together. That
+// finds one client that uses many Routes, and also one Route that has many clients.
+func sortHeaviestFirst(transfers []*transfer) {
+	byRoute := map[string]int64{}
+	byClient := map[netip.Prefix]int64{}
+	for _, t := range transfers {
+		byRoute[t.route] += t.bytes
+		byClient[t.client] += t.bytes
+	}
+
+	weight := func(t *transfer) int64 {
+		// Transfers whose Route or client is not known yet have nothing in common.
+		route, client := t.bytes, t.bytes
+		if t.route != "" {
+			route = byRoute[t.route]
+		}
+		if t.client.IsValid() {
+			client = byClient[t.client]
+		}
+		return route + client
+	}
+	slices.SortFunc(transfers, func(a, b *transfer) int {
+		return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(b.bytes, a.bytes))
+	})
+}
+
+// updateUsage replaces b.usage, whose previous value other goroutines may be reading.
+func (b *bufferLimiter) updateUsage(transfers, ended []*transfer) {
+	usage := make(map[lb.TenantID]dataplane.BufferUsage, len(b.usage))
+	for id, previous := range b.usage {
+		usage[id] = dataplane.BufferUsage{Resets: previous.Resets}
+	}
+
+	for _, t := range transfers {
+		u := usage[t.tenant]
+		u.Bytes += t.bytes
+		usage[t.tenant] = u
+	}
+	for _, t := range ended {
+		u := usage[t.tenant]
+		u.Resets++
+		usage[t.tenant] = u
+	}
+	b.usage = usage
+}

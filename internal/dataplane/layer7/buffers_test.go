@@ -1,0 +1,178 @@
+package layer7
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+const mebibyte = 1 << 20
+
+// bufferScene is a Server with a limit of 1,000 MiB. Without a heap, a lone tenant's share is 480 MiB.
+type bufferScene struct {
+	load     Load
+	sockets  map[connection]serverSocket
+	requests []LongRequest
+	limiter  *bufferLimiter
+	now      time.Time
+	port     uint16
+}
+
+func newBufferScene() *bufferScene {
+	return &bufferScene{
+		load:    Load{MemoryLimit: 1000 * mebibyte},
+		sockets: map[connection]serverSocket{},
+		limiter: newBufferLimiter(),
+		now:     time.Now(),
+	}
+}
+
+// add adds requests on a shared listener, whose sockets have the given MiB of unread data.
+func (s *bufferScene) add(count int, tenant lb.TenantID, route, client string, fromClient, fromBackend int64) (added []LongRequest) {
+	for range count {
+		s.port++
+		r := LongRequest{
+			Route:         RouteRef(tenant, route),
+			Client:        netip.MustParseAddr(client),
+			ClientLocal:   netip.MustParseAddrPort("192.0.2.1:80"),
+			ClientRemote:  netip.AddrPortFrom(netip.MustParseAddr(client), s.port),
+			BackendLocal:  netip.AddrPortFrom(netip.MustParseAddr("10.0.0.1"), s.port),
+			BackendRemote: netip.MustParseAddrPort("10.0.0.2:80"),
+			Reported:      s.now,
+		}
+		holding := func(c connection, unread int64) socket {
+			return socket{connection: c, memory: unread * mebibyte, unread: unread * mebibyte}
+		}
+		s.sockets[r.clientSide()] = serverSocket{socket: holding(r.clientSide(), fromClient), isClient: true}
+		s.sockets[r.backendSide()] = serverSocket{socket: holding(r.backendSide(), fromBackend), tenant: tenant}
+		added = append(added, r)
+	}
+	s.requests = append(s.requests, added...)
+	return added
+}
+
+func (s *bufferScene) download(count int, tenant lb.TenantID, route, client string) []LongRequest {
+	return s.add(count, tenant, route, client, 0, 10)
+}
+
+// round removes the sockets that it resets. A second passes, in which the Server reports s.requests again.
+func (s *bufferScene) round() bufferVerdict {
+	v := s.limiter.decide(s.load, s.sockets, s.requests, s.now)
+	for c := range v.resets {
+		delete(s.sockets, c)
+	}
+	s.now = s.now.Add(time.Second)
+	for i := range s.requests {
+		s.requests[i].Reported = s.now
+	}
+	return v
+}
+
+// countResets returns how many client and backend sockets of the requests are reset.
+func countResets(v bufferVerdict, requests []LongRequest) (clients, backends int) {
+	for _, r := range requests {
+		if v.resets[r.clientSide()] {
+			clients++
+		}
+		if v.resets[r.backendSide()] {
+			backends++
+		}
+	}
+	return clients, backends
+}
+
+func TestLoneTenantCanUseFreeMemory(t *testing.T) {
+	s := newBufferScene()
+	s.download(45, "a", "web", "198.51.100.1")
+	if v := s.round(); len(v.resets) > 0 || !v.report {
+		t.Errorf("got %d resets and report = %v, want only reports", len(v.resets), v.report)
+	}
+}
+
+func TestHeaviestUserLosesItsTransfers(t *testing.T) {
+	for name, scene := range map[string]func(*bufferScene) (heavy, spared []LongRequest){
+		"tenant": func(s *bufferScene) (heavy, spared []LongRequest) {
+			// The lighter tenant is above its share too, until the heavier one has made room.
+			return s.download(50, "a", "web", "198.51.100.1"), s.download(20, "b", "web", "198.51.100.2")
+		},
+		"Route behind one proxy": func(s *bufferScene) (heavy, spared []LongRequest) {
+			return s.download(50, "a", "web", "198.51.100.1"), s.add(3, "a", "other", "198.51.100.1", 0, 30)
+		},
+		"client of one Route": func(s *bufferScene) (heavy, spared []LongRequest) {
+			return s.download(50, "a", "web", "198.51.100.1"), s.add(3, "a", "web", "198.51.100.2", 0, 30)
+		},
+		"IPv6 client with many addresses and Routes": func(s *bufferScene) (heavy, spared []LongRequest) {
+			for _, name := range []string{"a", "b", "c", "d", "e"} {
+				heavy = append(heavy, s.download(10, "a", name, "2001:db8::"+name)...)
+			}
+			return heavy, s.download(15, "a", "other", "2001:db8:1::1")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newBufferScene()
+			heavy, spared := scene(s)
+			v := s.round()
+
+			if clients, backends := countResets(v, heavy); clients == 0 || clients == len(heavy) || backends > 0 {
+				t.Errorf("%d clients and %d backend connections of the heaviest user are reset, want only some clients", clients, backends)
+			}
+			if clients, backends := countResets(v, spared); clients+backends > 0 {
+				t.Errorf("%d sockets of a lighter user are reset", clients+backends)
+			}
+		})
+	}
+}
+
+func TestStalledUploadIsResetOnBothSides(t *testing.T) {
+	s := newBufferScene()
+	uploads := s.add(60, "a", "web", "198.51.100.1", 10, 0)
+	if clients, backends := countResets(s.round(), uploads); clients == 0 || backends != clients {
+		t.Errorf("%d clients and %d backend connections are reset, want both sides of some uploads", clients, backends)
+	}
+	if s.limiter.usage["a"].Resets == 0 {
+		t.Errorf("the resets on a shared listener do not count for their tenant: %+v", s.limiter.usage)
+	}
+}
+
+func TestLateReportEndsRequestOfResetSocket(t *testing.T) {
+	s := newBufferScene()
+	downloads := s.download(80, "a", "web", "198.51.100.1")
+	s.requests = nil
+	first := s.round()
+	_, backends := countResets(first, downloads)
+
+	s.requests = downloads
+	if clients, _ := countResets(s.round(), downloads); backends == 0 || clients < backends {
+		t.Errorf("%d backend connections were reset, but then only %d of their clients", backends, clients)
+	}
+	if !first.refused["a"] {
+		t.Error("the tenant gets new requests while the memory is still in use")
+	}
+}
+
+func TestRequestWithLostSocketEndsOnlyIfMemoryIsHidden(t *testing.T) {
+	s := newBufferScene()
+	download := s.download(1, "a", "web", "198.51.100.1")[0]
+	delete(s.sockets, download.backendSide())
+	for range 3 {
+		if v := s.round(); len(v.resets) > 0 {
+			t.Fatal("a client cannot read the rest of a response whose backend has reset its connection")
+		}
+	}
+
+	s.load.SocketBytes = 100 * mebibyte
+	if v := s.round(); !v.resets[download.clientSide()] {
+		t.Error("the client is not reset")
+	}
+}
+
+func TestLargeConfigurationLeavesRoomForTransfers(t *testing.T) {
+	s := newBufferScene()
+	s.load.MemoryPercent = 70
+	s.download(5, "a", "web", "198.51.100.1")
+	if v := s.round(); len(v.resets) > 0 {
+		t.Errorf("got %d resets", len(v.resets))
+	}
+}
