@@ -114,6 +114,18 @@ long:
   needs: [build, kube, kernel]
   packages: [test/kernel]
   covers: [internal/dataplane/nftables, internal/dataplane/direct, internal/dataplane/netfilter, internal/dataplane/host]
+- name: cgroup-v2
+  about: Stalled transfers under cgroup v2, which charges Envoy for its sockets, in QEMU
+  needs: [build, envoy, kernel, pgrep]
+  packages: [test/kernel]
+  tests: CgroupV2
+  covers: &buffers [internal/dataplane/layer7/buffers.go, internal/dataplane/layer7/limits.go, internal/dataplane/layer7/sockets.go,
+    internal/dataplane/layer7/envoy, test/framework/slowpeer]
+- name: http-neighbors
+  about: Clients and backends that fill Envoy's memory
+  needs: [build, envoy, ip, pgrep]
+  packages: [test/neighbors]
+  covers: *buffers
 - name: simulation
   about: Random faults on a fake clock
   packages: [test/simulation]

@@ -57,12 +57,33 @@ func TestOldestKernel(t *testing.T) {
 	})
 }
 
+// TestCgroupV2 runs Envoy under a memory limit that includes its sockets. The host may have only cgroup v1.
+func TestCgroupV2(t *testing.T) {
+	root, err := testkit.ModuleRoot()
+	kubetest.Must(t, err)
+	command := strings.Join([]string{
+		"/modprobe tun",
+		"mount -t cgroup2 none /sys/fs/cgroup",
+		"echo +memory >/sys/fs/cgroup/cgroup.subtree_control",
+		// On a host this small, the kernel's own limit for all TCP sockets would be reached first.
+		"echo 770000 1027000 1540000 >/proc/sys/net/ipv4/tcp_mem",
+		fmt.Sprintf("cd %q", root),
+		"FAIRLEAD_TEST_CGROUP_V2=1 " + buildTests(t, "test/neighbors", "long"),
+	}, "\n")
+
+	// Envoy needs a newer CPU than the default.
+	m := machine{qemuFlags: []string{"-icount", "shift=0,sleep=off", "-cpu", "Westmere,+rdrand", "-m", "3G"}}
+	bootGuest(t, command, "TestNoisyNeighbor", m, "TestNoisyNeighbor/downloads", "TestNoisyNeighbor/without_proxy")
+}
+
 // buildSuite builds the end-to-end tests of a package, and returns the path of their binary.
-func buildSuite(t *testing.T, dir string) string {
+func buildSuite(t *testing.T, dir string) string { return buildTests(t, dir, "e2e") }
+
+func buildTests(t *testing.T, dir, tag string) string {
 	t.Helper()
 	suite := filepath.Join(t.TempDir(), filepath.Base(dir))
 	pkg := "fairlead.dev/fairlead/" + dir
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags=e2e", "-ldflags=-s", "-o", suite, pkg)
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags="+tag, "-ldflags=-s", "-o", suite, pkg)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the suite: %v\n%s", err, out)
 	}

@@ -1,14 +1,22 @@
 #!/usr/bin/env bash
-# Builds the commit with which the time for a change is compared, in bin/baseline.
+# Builds the older commits with which the benchmark compares this one.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
-commit=1cf64cee out=$PWD/bin/baseline
-[[ ! -e $out/$commit ]] || exit 0
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 
-echo "building commit $commit"
-source=$(mktemp -d)
-trap 'rm -rf "$source"' EXIT
-git archive $commit | tar -x -C "$source"
-make -s -C "$source" build
-for file in bin/fairlead config/proxy-envoy/envoy.json; do install -D "$source/$file" "$out/$file"; done
-touch "$out/$commit"
+# build COMMIT DIRECTORY
+build() {
+  local commit=$1 out=$PWD/$2 source=$work/$1
+  [[ ! -e $out/$commit ]] || return 0
+
+  echo "building commit $commit"
+  mkdir "$source"
+  git archive "$commit" | tar -x -C "$source"
+  make -s -C "$source" build
+  for file in bin/fairlead config/proxy-envoy/envoy.json; do install -D "$source/$file" "$out/$file"; done
+  touch "$out/$commit"
+}
+
+build 1cf64cee bin/baseline         # for the time that a change takes
+build 49e3104a bin/baseline-buffers # the last commit that did not limit Envoy's buffers

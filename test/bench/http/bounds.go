@@ -44,6 +44,13 @@ var (
 	}
 )
 
+// Slow and distant peers, relative to the last commit that did not limit buffers.
+var (
+	transferRateBounds    = report.AtLeast(0.9, 0.8)
+	stalledDownloadBounds = report.AtMost(0.6, 0.7)
+	stalledPeakBounds     = report.AtMost(100, 100).AtEverySize() // in percent of Envoy's limit
+)
+
 // Memory.
 var (
 	envoyHTTPMemoryBounds    = report.AtMost(350, 150)             // 132 MiB

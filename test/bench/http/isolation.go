@@ -18,7 +18,7 @@ import (
 
 const (
 	// isolationParts is what -isolation runs.
-	isolationParts = "noisy,checks"
+	isolationParts = "noisy,checks,buffers"
 
 	// envoyMemory is the default of the manifests.
 	envoyMemory = 2 << 30

@@ -137,6 +137,7 @@ func (b *bench) run(parts []string) (err error) {
 			"https":          b.https,
 			"httproute":      b.httpRoute,
 			"noisy":          b.noisy,
+			"buffers":        b.buffers,
 			"checks":         b.checks,
 		}[name]
 		if part == nil {

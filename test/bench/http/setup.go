@@ -35,7 +35,7 @@ const (
 func (b *bench) start(part string, others ...string) {
 	o := fleet.Options{Binary: filepath.Join(b.checkout, "bin", "fairlead"), Ingress: true, Tenants: 1, Profiles: true, Audit: part == "gateway", HTTPDataplanes: append([]string{"envoy"}, others...), Logf: func(string, ...any) {}}
 	o.Traffic = true
-	if part == "noisy" {
+	if part == "noisy" || strings.HasPrefix(part, "buffers") {
 		o.Tenants = 2
 	}
 	if b.dir != "" {
@@ -58,6 +58,9 @@ func (b *bench) startOwnEnvoy(part string) {
 	memory := envoyMemory
 	if strings.HasPrefix(part, "https") {
 		memory *= 16 // Otherwise the many updates of the setup would make the proxy delay the measured ones.
+	}
+	if strings.HasPrefix(part, "buffers") {
+		memory = buffersMemory
 	}
 	b.envoy = b.startEnvoy("envoy", bootstrap, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memory)))
 }
