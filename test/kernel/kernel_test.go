@@ -58,6 +58,7 @@ func TestOldestKernel(t *testing.T) {
 }
 
 // TestCgroupV2 runs Envoy under a memory limit that includes its sockets. The host may have only cgroup v1.
+// The third level of -run selects tests in the guest, as in TestCgroupV2/Envoy/uploads.
 func TestCgroupV2(t *testing.T) {
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
@@ -73,7 +74,7 @@ func TestCgroupV2(t *testing.T) {
 
 	// Envoy needs a newer CPU than the default.
 	m := machine{qemuFlags: []string{"-icount", "shift=0,sleep=off", "-cpu", "Westmere,+rdrand", "-m", "3G"}}
-	bootGuest(t, command, "TestNoisyNeighbor", m, "TestNoisyNeighbor/downloads", "TestNoisyNeighbor/without_proxy")
+	t.Run("Envoy", func(t *testing.T) { runInGuest(t, command, "TestNoisyNeighbor", m) })
 }
 
 // buildSuite builds the end-to-end tests of a package, and returns the path of their binary.

@@ -134,13 +134,13 @@ func (b *bench) compareStalledDownloads(before, current bufferedBuild) {
 
 // attackMemory has one tenant's clients try to hold twice Envoy's limit in each way.
 func (b *bench) attackMemory(before, current bufferedBuild, backend *slowpeer.Backend) {
-	attack := func(build bufferedBuild, a slowpeer.Attack) (peak slowpeer.Memory, neighbor slowpeer.Result) {
+	attack := func(build bufferedBuild, a slowpeer.Attack, bytes int64) (peak slowpeer.Memory, neighbor slowpeer.Result) {
 		progress("stalled %s", a.Name)
 		var held *slowpeer.Held
 		var err error
 		neighbor = build.quiet.SendDuring(b.ctx, b.requests, func() {
 			peak, err = slowpeer.PeakDuring(build.memory, func() {
-				held = a.Run(b.ctx, build.noisy, 2*buffersMemory)
+				held = a.Run(b.ctx, build.noisy, bytes)
 				<-time.After(2 * time.Second) // The buffers of the last connections are still filling.
 			})
 		})
@@ -153,7 +153,7 @@ func (b *bench) attackMemory(before, current bufferedBuild, backend *slowpeer.Ba
 	}
 
 	for _, a := range slowpeer.Attacks() {
-		peak, neighbor := attack(current, a)
+		peak, neighbor := attack(current, a, 2*buffersMemory)
 		b.results.Add("Envoy's peak memory with stalled "+a.Name, "% of the limit", percentOfLimit(peak), stalledPeakBounds, peak.String())
 		details := ""
 		if neighbor.FirstError != nil {
@@ -162,7 +162,8 @@ func (b *bench) attackMemory(before, current bufferedBuild, backend *slowpeer.Ba
 		b.results.AddFailures("failed requests beside stalled "+a.Name, neighbor.Failed, neighbor.Sent, report.None(), details)
 	}
 
-	peak, _ := attack(before, slowpeer.Downloads())
+	// That build holds twice as much for each download. More would use up the TCP memory of the whole machine.
+	peak, _ := attack(before, slowpeer.Downloads(), buffersMemory*3/4)
 	b.results.Add("control: peak memory without a limit on buffers", "% of the limit", percentOfLimit(peak), report.Control(100), peak.String())
 }
 
