@@ -96,7 +96,7 @@ func (q *evictionSampler) sample(f *flow) bool {
 func localPortLimit() int {
 	first, last := 32768, 60999 // Linux's default
 	if text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
-		_, _ = fmt.Sscan(string(text), &first, &last)
+		_, _ = fmt.Sscan(string(text), &first, &last) // The defaults remain after an error.
 	}
 	return (last - first + 1) * 3 / 4
 }

@@ -70,7 +70,7 @@ type limiter struct {
 	mu                          sync.Mutex
 	capacity, files, admissions int
 	tenants                     map[lb.TenantID]tenantUsage
-	sessions                    fairshare.Ledger[holder, *ticket]
+	sessions                    fairshare.Tracker[holder, *ticket]
 }
 
 func (l *limiter) apply(changes []lb.LimitsChange) {

@@ -23,13 +23,13 @@ func Client(address netip.Addr) netip.Prefix {
 	return netip.PrefixFrom(address, min(address.BitLen(), ipv6Bits)).Masked()
 }
 
-// Ledger holds items of type T. All its paths must have the same length, except where a method takes a
+// Tracker holds items of type T. All its paths must have the same length, except where a method takes a
 // prefix. The zero value is empty. It is not safe for concurrent use.
-type Ledger[K comparable, T any] struct {
+type Tracker[K comparable, T any] struct {
 	root holder[K, T]
 }
 
-// Entry is one item of a Ledger.
+// Entry is one item of a Tracker.
 type Entry[K comparable, T any] struct {
 	Item   T
 	amount int
@@ -53,7 +53,7 @@ type holder[K comparable, T any] struct {
 }
 
 // Add records that the holder at path has an amount of the resource for item.
-func (l *Ledger[K, T]) Add(item T, amount int, path ...K) *Entry[K, T] {
+func (l *Tracker[K, T]) Add(item T, amount int, path ...K) *Entry[K, T] {
 	h := &l.root
 	for _, key := range path {
 		h = h.child(key)
@@ -66,7 +66,7 @@ func (l *Ledger[K, T]) Add(item T, amount int, path ...K) *Entry[K, T] {
 }
 
 // Held returns the total amount of the holder at a prefix of a path.
-func (l *Ledger[K, T]) Held(prefix ...K) int {
+func (l *Tracker[K, T]) Held(prefix ...K) int {
 	if h := l.find(prefix); h != nil {
 		return h.held
 	}
@@ -75,7 +75,7 @@ func (l *Ledger[K, T]) Held(prefix ...K) int {
 
 // Room returns how much more the holder at path may take of a resource that cannot be taken back. At each
 // level, a holder gets dataplane.TenantShare of what its siblings leave.
-func (l *Ledger[K, T]) Room(capacity int, path ...K) int {
+func (l *Tracker[K, T]) Room(capacity int, path ...K) int {
 	room := capacity - l.Held()
 	for depth := range path {
 		held := l.Held(path[:depth+1]...)
@@ -86,14 +86,14 @@ func (l *Ledger[K, T]) Room(capacity int, path ...K) int {
 }
 
 // Heaviest follows the heaviest holders down from a prefix of a path. It returns no entries if there is none.
-func (l *Ledger[K, T]) Heaviest(prefix ...K) Entries[K, T] {
+func (l *Tracker[K, T]) Heaviest(prefix ...K) Entries[K, T] {
 	return l.find(prefix).heaviest()
 }
 
 // Payer returns the entries of the holder that must give up one unit, so that the holder at path can have
 // it. It returns none if that would only reverse their roles. The first depth keys of path select the part
 // of the tree that is full.
-func (l *Ledger[K, T]) Payer(depth int, path ...K) Entries[K, T] {
+func (l *Tracker[K, T]) Payer(depth int, path ...K) Entries[K, T] {
 	h := l.find(path[:depth])
 	for _, key := range path[depth:] {
 		if h == nil || len(h.ranking) == 0 {
@@ -109,7 +109,7 @@ func (l *Ledger[K, T]) Payer(depth int, path ...K) Entries[K, T] {
 	return Entries[K, T]{}
 }
 
-func (l *Ledger[K, T]) find(path []K) *holder[K, T] {
+func (l *Tracker[K, T]) find(path []K) *holder[K, T] {
 	h := &l.root
 	for _, key := range path {
 		h = h.children[key]

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-type testLedger = Ledger[string, string]
+type testTracker = Tracker[string, string]
 
-// ledgerOf has one entry for each path, which is also its item.
-func ledgerOf(amounts map[string]int) *testLedger {
-	l := &testLedger{}
+// trackerOf has one entry for each path, which is also its item.
+func trackerOf(amounts map[string]int) *testTracker {
+	l := &testTracker{}
 	for path, amount := range amounts {
 		l.Add(path, amount, strings.Split(path, "/")...)
 	}
@@ -19,7 +19,7 @@ func ledgerOf(amounts map[string]int) *testLedger {
 }
 
 func TestHeaviestHolderPaysAtEachLevel(t *testing.T) {
-	l := ledgerOf(map[string]int{"a/1": 30, "a/2": 29, "a/3": 5, "b/1": 40, "b/2": 1})
+	l := trackerOf(map[string]int{"a/1": 30, "a/2": 29, "a/3": 5, "b/1": 40, "b/2": 1})
 	for _, c := range []struct {
 		newcomer string
 		depth    int
@@ -46,7 +46,7 @@ func TestHeaviestHolderPaysAtEachLevel(t *testing.T) {
 }
 
 func TestRoomLeavesSomeAtEachLevel(t *testing.T) {
-	l := ledgerOf(map[string]int{"a/1": 640})
+	l := trackerOf(map[string]int{"a/1": 640})
 	for path, want := range map[string]int{"a/1": 0, "a/2": 128, "b/1": 230} {
 		if got := l.Room(1000, strings.Split(path, "/")...); got != want {
 			t.Errorf("%s has room for %d, want %d", path, got, want)
@@ -54,8 +54,8 @@ func TestRoomLeavesSomeAtEachLevel(t *testing.T) {
 	}
 }
 
-func TestRemovingHeaviestEntriesEmptiesLedger(t *testing.T) {
-	l := &testLedger{}
+func TestRemovingHeaviestEntriesEmptiesTracker(t *testing.T) {
+	l := &testTracker{}
 	for amount := range 100 {
 		l.Add("", amount, "a", fmt.Sprint(amount))
 	}
@@ -69,12 +69,12 @@ func TestRemovingHeaviestEntriesEmptiesLedger(t *testing.T) {
 		e.Remove()
 	}
 	if l.Held() != 0 || !l.root.isEmpty() || l.Heaviest().Oldest() != nil {
-		t.Errorf("the ledger still has %+v", l.root)
+		t.Errorf("the tracker still has %+v", l.root)
 	}
 }
 
 func TestTouchedEntryIsNewest(t *testing.T) {
-	l := &testLedger{}
+	l := &testTracker{}
 	first, second := l.Add("first", 1, "a"), l.Add("second", 1, "a")
 	first.Touch()
 	if entries := l.Heaviest("a"); entries.Oldest() != second || entries.Newest() != first {

@@ -61,14 +61,14 @@ func (h holdings) debts(excess int) holdings {
 		return nil
 	}
 
-	var ledger fairshare.Ledger[user, user]
+	var tracker fairshare.Tracker[user, user]
 	for u, held := range h {
-		ledger.Add(u, held, user{loadBalancer: u.loadBalancer}, u)
+		tracker.Add(u, held, user{loadBalancer: u.loadBalancer}, u)
 	}
 
 	debts := holdings{}
-	for range min(excess, ledger.Held()) {
-		payer := ledger.Heaviest().Oldest()
+	for range min(excess, tracker.Held()) {
+		payer := tracker.Heaviest().Oldest()
 		payer.Resize(payer.Amount() - 1)
 		debts[payer.Item]++
 	}

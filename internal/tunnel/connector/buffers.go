@@ -22,8 +22,8 @@ const (
 type budget struct {
 	capacity int
 
-	mu     sync.Mutex
-	ledger fairshare.Ledger[string, struct{}]
+	mu      sync.Mutex
+	tracker fairshare.Tracker[string, struct{}]
 }
 
 // loan is a connection's part of a budget.
@@ -41,15 +41,15 @@ func (l *loan) grow(wanted int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	free := int64(b.capacity - b.ledger.Held())
-	room := int64(b.ledger.Room(b.capacity, l.holder.namespace, l.holder.set))
+	free := int64(b.capacity - b.tracker.Held())
+	room := int64(b.tracker.Room(b.capacity, l.holder.namespace, l.holder.set))
 	amount := min(wanted, maxBuffer, free/share, l.amount+room)
 	if amount <= l.amount {
 		return false
 	}
 
 	if l.entry == nil {
-		l.entry = b.ledger.Add(struct{}{}, 0, l.holder.namespace, l.holder.set)
+		l.entry = b.tracker.Add(struct{}{}, 0, l.holder.namespace, l.holder.set)
 	}
 	l.entry.Resize(int(amount))
 	l.amount = amount

@@ -90,7 +90,7 @@ type connectionTable struct {
 	shortages *shortages
 
 	mu      sync.Mutex
-	ledger  fairshare.Ledger[string, *relay]
+	tracker fairshare.Tracker[string, *relay]
 	entries map[*relay]*fairshare.Entry[string, *relay]
 }
 
@@ -105,7 +105,7 @@ func (t *connectionTable) admit(r *relay) (loser *relay) {
 	defer t.mu.Unlock()
 	path := r.destination.holder.path()
 	if len(t.entries) >= t.limit {
-		payer := t.ledger.Payer(0, path...).Newest()
+		payer := t.tracker.Payer(0, path...).Newest()
 		if payer == nil {
 			t.shortages.record(tcpConnections, r.destination)
 			return r
@@ -115,7 +115,7 @@ func (t *connectionTable) admit(r *relay) (loser *relay) {
 		t.removeLocked(loser)
 	}
 
-	t.entries[r] = t.ledger.Add(r, 1, path...)
+	t.entries[r] = t.tracker.Add(r, 1, path...)
 	return loser
 }
 
@@ -157,7 +157,7 @@ func (t *connectionTable) overBudget(budget int, measure func(*relay) int) (lose
 	}
 
 	slices.SortFunc(sockets, func(a, b socket) int { return cmp.Compare(a.bytes, b.bytes) })
-	var memory fairshare.Ledger[string, *relay]
+	var memory fairshare.Tracker[string, *relay]
 	for _, s := range sockets {
 		memory.Add(s.relay, s.bytes, s.relay.destination.holder.path()...)
 	}

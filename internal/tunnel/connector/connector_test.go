@@ -71,7 +71,7 @@ func TestStalledServiceLeavesBuffersToOthers(t *testing.T) {
 		}
 		l.repay()
 	}
-	if held := b.ledger.Held(); held > sendBudget || held < sendBudget/2 {
+	if held := b.tracker.Held(); held > sendBudget || held < sendBudget/2 {
 		t.Errorf("the stalled Service has %d bytes", held)
 	}
 }

@@ -62,8 +62,8 @@ type udpForwarder struct {
 	flows map[flowID]*flow
 	// byUse starts with the flow that has been idle for longest.
 	byUse list.List
-	// ledger has the same order for each Service.
-	ledger fairshare.Ledger[string, *flow]
+	// tracker has the same order for each Service.
+	tracker fairshare.Tracker[string, *flow]
 }
 
 func newUDPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortages *shortages, limit int) *udpForwarder {
@@ -150,7 +150,7 @@ func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 	}
 	f := &flow{flowID: id, target: target, conn: conn, used: time.Now()}
 	f.element = u.byUse.PushBack(f)
-	f.entry = u.ledger.Add(f, 1, target.holder.path()...)
+	f.entry = u.tracker.Add(f, 1, target.holder.path()...)
 	u.flows[id] = f
 	u.metrics.flows.Inc()
 	go u.relayReplies(f)
@@ -160,9 +160,9 @@ func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 // makeRoom ends the least recently used flow of a heavier Service, or else of the newcomer.
 func (u *udpForwarder) makeRoom(newcomer holder) {
 	path := newcomer.path()
-	loser := u.ledger.Payer(0, path...).Oldest()
+	loser := u.tracker.Payer(0, path...).Oldest()
 	if loser == nil {
-		loser = u.ledger.Heaviest(path...).Oldest()
+		loser = u.tracker.Heaviest(path...).Oldest()
 	}
 
 	// Most flows carry one query, and stay only because UDP has no end. Their loss affects nobody.

@@ -24,7 +24,14 @@ func Delay(port uint16, roundTrip time.Duration) (stop func() error, err error) 
 	}
 	go reflect(device, roundTrip/2)
 
-	for setting, value := range map[string]string{name + "/accept_local": "1", name + "/route_localnet": "1", name + "/rp_filter": "0", "all/rp_filter": "0"} {
+	// The kernel would otherwise drop a packet that comes back with a local source address.
+	settings := map[string]string{
+		name + "/accept_local":   "1",
+		name + "/route_localnet": "1",
+		name + "/rp_filter":      "0",
+		"all/rp_filter":          "0",
+	}
+	for setting, value := range settings {
 		err = errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/"+setting, []byte(value), 0))
 	}
 	// The rule for local addresses comes first by default. These fail if an earlier call has moved it.
