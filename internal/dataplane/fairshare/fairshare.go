@@ -85,6 +85,12 @@ func (l *Tracker[K, T]) Room(capacity int, path ...K) int {
 	return max(room, 0)
 }
 
+// IsAboveShare reports whether a top-level holder has more than dataplane.TenantShare of what the others leave.
+func (l *Tracker[K, T]) IsAboveShare(capacity int, key K) bool {
+	held := l.Held(key)
+	return held > dataplane.TenantShare(capacity, l.Held()-held)
+}
+
 // Heaviest follows the heaviest holders down from a prefix of a path. It returns no entries if there is none.
 func (l *Tracker[K, T]) Heaviest(prefix ...K) Entries[K, T] {
 	return l.find(prefix).heaviest()

@@ -40,7 +40,7 @@ const (
 const (
 	// BufferBytes is how much a Server buffers for a connection before it stops reading from the other side.
 	BufferBytes = 64 << 10
-	// minTransferBytes protects ordinary requests, whose data only passes through the buffers.
+	// minTransferBytes is more than an ordinary request holds, whose data only passes through the buffers.
 	minTransferBytes = 16 << 10
 
 	// LongRequestInterval is the age at which a Server first reports a request, and the time between its reports.
@@ -307,41 +307,37 @@ func (t *transfer) add(s serverSocket) {
 // budget. The tenant that holds the most loses first, because that can make enough room for the others.
 func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) {
 	var total int64
-	held := map[lb.TenantID]int64{}
-	candidates := map[lb.TenantID][]*transfer{}
+	byTenant := map[lb.TenantID][]*transfer{}
 	for _, t := range transfers {
 		total += t.bytes
-		held[t.tenant] += t.bytes
-		if t.bytes >= minTransferBytes {
-			candidates[t.tenant] = append(candidates[t.tenant], t)
+		byTenant[t.tenant] = append(byTenant[t.tenant], t)
+	}
+	if int(total) <= dataplane.TenantShare(int(budget), 0) {
+		return nil
+	}
+
+	// A tenant's oldest entry is the next one to end.
+	var held fairshare.Tracker[lb.TenantID, *transfer]
+	for id, own := range byTenant {
+		sortHeaviestFirst(own)
+		for _, t := range own {
+			held.Add(t, int(t.bytes), id)
 		}
 	}
 
-	isSorted := map[lb.TenantID]bool{}
-	for len(candidates) > 0 {
-		id := slices.MaxFunc(slices.Collect(maps.Keys(candidates)), func(a, b lb.TenantID) int { return cmp.Compare(held[a], held[b]) })
-		if int(held[id]) <= dataplane.TenantShare(int(budget), int(total-held[id])) {
-			break
-		}
-		if !isSorted[id] {
-			sortHeaviestFirst(candidates[id])
-			isSorted[id] = true
+	for {
+		next := held.Heaviest().Oldest()
+		if next == nil || !held.IsAboveShare(int(budget), next.Item.tenant) {
+			return ended
 		}
 
-		t := candidates[id][0]
-		ended = append(ended, t)
-		total -= t.bytes
-		held[id] -= t.bytes
-		candidates[id] = candidates[id][1:]
-		if len(candidates[id]) == 0 {
-			delete(candidates, id)
-		}
+		ended = append(ended, next.Item)
+		next.Remove()
 	}
-	return ended
 }
 
 // sortHeaviestFirst orders the transfers of a tenant by what their Route and their client hold together. That
-// finds one client that uses many Routes, and also one Route that has many clients.
+// finds one client that uses many Routes, and also one Route that has many clients. Ordinary requests come last.
 func sortHeaviestFirst(transfers []*transfer) {
 	byRoute := map[string]int64{}
 	byClient := map[netip.Prefix]int64{}
@@ -358,6 +354,9 @@ func sortHeaviestFirst(transfers []*transfer) {
 		}
 		if t.client.IsValid() {
 			client = byClient[t.client]
+		}
+		if client < minTransferBytes || t.bytes == 0 {
+			return 0
 		}
 		return route + client
 	}

@@ -176,3 +176,23 @@ func TestLargeConfigurationLeavesRoomForTransfers(t *testing.T) {
 		t.Errorf("got %d resets", len(v.resets))
 	}
 }
+
+func TestManySmallTransfersCannotDisplaceNeighbor(t *testing.T) {
+	s := newBufferScene()
+	s.load.MemoryPercent = 50
+	small := s.add(10_000, "a", "web", "198.51.100.1", 0, 0)
+	for _, r := range small {
+		client := s.sockets[r.clientSide()]
+		client.memory = minTransferBytes - 1
+		s.sockets[r.clientSide()] = client
+	}
+	neighbor := s.download(1, "b", "web", "198.51.100.2")
+
+	v := s.round()
+	if clients, _ := countResets(v, neighbor); clients > 0 {
+		t.Error("the neighbor's download is reset")
+	}
+	if clients, _ := countResets(v, small); clients == 0 {
+		t.Error("none of the small transfers is reset")
+	}
+}
