@@ -58,6 +58,10 @@ func (w *world) inject(f Fault) (repair func() error, err error) {
 		return w.drain(w.proxy(f.Party))
 	case Upgrade:
 		return func() error { return nil }, w.upgrade()
+	case Flood:
+		return w.flood(), nil
+	case Stall:
+		return w.stall(), nil
 	default:
 		return w.partition(f)
 	}

@@ -84,6 +84,7 @@ func (t Topology) String() string {
 type Kind string
 
 // The kinds of parties. Cluster is the network of the tenant's Nodes, and Clients is the proxies' router.
+// Noisy is one client, with a Service and an Ingress that no other client uses.
 const (
 	Proxy     Kind = "proxy"
 	Envoy     Kind = "Envoy"
@@ -94,6 +95,7 @@ const (
 	Connector Kind = "connector"
 	Cluster   Kind = "the tenant cluster"
 	Clients   Kind = "the clients"
+	Noisy     Kind = "a noisy neighbor"
 )
 
 // Party is a process or a network. Number counts proxies, Envoys and connectors from 1.
@@ -121,6 +123,8 @@ const (
 	Drain     Action = "drain"
 	Upgrade   Action = "upgrade"
 	Partition Action = "partition"
+	Flood     Action = "open too many connections as"
+	Stall     Action = "stall downloads as"
 )
 
 // Fault lasts until the end of its Round.
@@ -240,6 +244,8 @@ func dataPlaneFaults(random *rand.Rand, t Topology) []Fault {
 		partition(first, Party{Kind: Proxy, Number: 1 + first.Number%t.Proxies}),
 		partition(one(Proxy, t.Proxies), Party{Kind: Cluster}),
 		partition(one(Proxy, t.Proxies), Party{Kind: Clients}),
+		{Action: Flood, Party: Party{Kind: Noisy}},
+		{Action: Stall, Party: Party{Kind: Noisy}},
 	}
 	for _, action := range []Action{Kill, Freeze, PowerOff, FillDisk, Drain} {
 		faults = append(faults, Fault{Action: action, Party: one(Proxy, t.Proxies)})

@@ -190,6 +190,9 @@ func (w *world) hold(r Round, injected time.Time, failover time.Duration) {
 		switch {
 		case isNamed:
 			w.note("status: %.300s", problems)
+			if f.Party.Kind == Noisy { // The fault has only now reached a limit.
+				end = later(end, time.Now().Add(2*observeTime))
+			}
 		case f.Action == FillDisk && w.restrictionsAreReported(): // The proxy has needed no further space.
 		case time.Since(injected) > ReportTime:
 			w.violate(Named, f.Party.String(), "status says: "+problems)
@@ -209,8 +212,13 @@ func later(a, b time.Time) time.Time {
 
 // namesOf returns the words by which status can name a fault. Planned events need no report.
 func namesOf(f Fault) (names []string) {
-	if f.Action == Drain || f.Action == Upgrade {
+	switch f.Action {
+	case Drain, Upgrade:
 		return nil
+	case Flood:
+		return []string{noisyService}
+	case Stall:
+		return []string{noisyIngress}
 	}
 	for _, p := range []Party{f.Party, f.Other} {
 		switch {

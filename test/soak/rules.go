@@ -37,6 +37,9 @@ func failoverTimes() []failoverTime {
 		{"A drain, an upgrade or a full disk", 0, 0, func(f Fault) bool {
 			return slices.Contains([]Action{Drain, Upgrade, FillDisk}, f.Action)
 		}},
+		{"The clients of another Service or Ingress use up connections or buffers", 0, 0, func(f Fault) bool {
+			return f.Party.Kind == Noisy
+		}},
 		{"A proxy loses the hub", 0, 0, func(f Fault) bool { return f.separates(Proxy, Hub) }},
 		{"Proxies lose each other", 5 * s, 5 * s, func(f Fault) bool { return f.separates(Proxy, Proxy) }},
 		{"A connector loses the Pods; HTTP reuses its connections for some time", 30 * s, 30 * s, func(f Fault) bool {

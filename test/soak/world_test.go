@@ -38,6 +38,7 @@ type world struct {
 	t        *testing.T
 	topology Topology
 	site     *lan.Site
+	noisy    noisyNeighbor
 	began    time.Time
 	// partitions counts the partitions so far, to give their rules unique names.
 	partitions int
@@ -82,6 +83,7 @@ func startLab(t *testing.T, o lan.Options) *lan.Lab {
 func startWorld(t *testing.T, topology Topology) *world {
 	options := lan.TunnelOptions()
 	options.Proxies, options.Cloud, options.SmallDisks = topology.Proxies, topology.Entry == External, true
+	options.EnvoyMemory = envoyMemory
 	w := &world{Lab: startLab(t, options), t: t, topology: topology, began: time.Now(), violations: map[string]int{}}
 	t.Cleanup(w.report)
 
@@ -99,11 +101,14 @@ func startWorld(t *testing.T, topology Topology) *world {
 		TargetType: map[Targets]v1alpha1.TargetType{NodePorts: v1alpha1.TargetTypeNodePort, Pods: v1alpha1.TargetTypePod}[topology.Targets],
 		Classes:    []string{w.class(), "scarce"},
 		DualStack:  topology.IPv6,
+
+		ConnectionQuota: connectionQuota,
 	})
 	w.must(err)
 
 	w.createObjects(ctx)
 	w.startRequesters()
+	w.addNoisyNeighbor(ctx)
 	if !w.awaitRecovery() {
 		t.FailNow()
 	}

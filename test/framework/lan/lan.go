@@ -103,6 +103,8 @@ type Options struct {
 	Proxies int
 	// Envoy makes the proxies serve Routes with the binary from `make envoy`.
 	Envoy bool
+	// EnvoyMemory is Envoy's memory limit in bytes. The default is that of the manifests.
+	EnvoyMemory int
 	// Hub configures the control plane, except for its name and directory.
 	Hub testkit.Options
 	// Prepare, if set, is called before the manager starts.

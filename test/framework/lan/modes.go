@@ -102,7 +102,7 @@ func (l *Lab) MixedClients(r traffic.Route) traffic.Service {
 }
 
 func (l *Lab) startEnvoy(host *netns.Namespace, runtimeDir string) (*testkit.Process, error) {
-	c, err := envoytest.Command("envoy-"+host.Name(), l.Dir, runtimeDir, envoytest.Options{Supervisor: l.Binary})
+	c, err := envoytest.Command("envoy-"+host.Name(), l.Dir, runtimeDir, envoytest.Options{Supervisor: l.Binary, MemoryBytes: l.options.EnvoyMemory})
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,9 @@ const (
 	PrivatePort = 9090
 )
 
+// EndlessSuffix ends the paths that a Site's Pods answer with a body that never ends.
+const EndlessSuffix = "/endless"
+
 // Pod is a Pod of a Site. Its servers run in this process.
 type Pod struct {
 	traffic.Identity
@@ -195,11 +198,26 @@ func (p *Pod) answerHTTP(conn net.Conn) {
 		if err != nil {
 			return
 		}
+		if strings.HasSuffix(request.URL.Path, EndlessSuffix) {
+			sendEndlessResponse(conn)
+			return
+		}
+
 		body := p.response(cmp.Or(client, request.Header.Get("X-Forwarded-For")), request.URL.Path)
 		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 		if request.Close {
 			return
 		}
+	}
+}
+
+func sendEndlessResponse(conn net.Conn) {
+	// The kernel has one limit for the TCP memory of all network namespaces, so this socket stays small.
+	const bufferBytes = 64 << 10
+	err := conn.(*net.TCPConn).SetWriteBuffer(bufferBytes)
+	fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+	for data := make([]byte, bufferBytes); err == nil; {
+		_, err = conn.Write(data)
 	}
 }
 

@@ -76,6 +76,8 @@ type SiteOptions struct {
 	AgentFlags []string
 	// ConnectorMemory scales the connectors' limits, but does not bound their heaps.
 	ConnectorMemory int
+	// ConnectionQuota is the Tenant's spec.quota.connections, unless it is 0.
+	ConnectionQuota int
 }
 
 // Connector is a connector process without privileges, and its host.
@@ -208,6 +210,9 @@ func (s *Site) startAgent(ctx context.Context) error {
 		reach = fmt.Sprintf(`targetType: %s, targetCIDRs: ["%s/32", "%s/128", %q, %q]`,
 			s.options.TargetType, lanAddress(siteNodeNumber, false), lanAddress(siteNodeNumber, true), podCIDR, podCIDR6)
 		flags = s.options.AgentFlags
+	}
+	if s.options.ConnectionQuota > 0 {
+		reach += fmt.Sprintf(", quota: {connections: %d}", s.options.ConnectionQuota)
 	}
 	const tenant = `{kind: Tenant, metadata: {name: %s}, spec: {%s, classes: [%s], defaultClass: %s}}`
 	classes := s.options.Classes
