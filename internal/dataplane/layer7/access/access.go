@@ -2,6 +2,7 @@
 // limits clients. It runs in the proxy, and a data plane consults it for the rules that need it.
 //
 // Each tenant has its own bounded share of memory, processor time, connections and requests in progress.
+// Within that share, the heaviest Route and client are the first to wait or to be refused.
 package access
 
 import (
@@ -146,7 +147,7 @@ func (c *Checker) tenant(id lb.TenantID) *tenant {
 
 // Authenticate decides about a request. It denies the request if anything fails.
 func (c *Checker) Authenticate(ctx context.Context, p Policy, r Request) Decision {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := context.WithTimeout(withUser(ctx, p.Route, r.Client), Timeout)
 	defer cancel()
 
 	config := c.config.Load().Config

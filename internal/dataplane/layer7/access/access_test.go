@@ -88,6 +88,11 @@ func (f *fixture) newCheck(auth lb.ExternalAuth, r Request) *check {
 	}
 }
 
+// occupy takes places for the Route and client of the tests' requests.
+func (f *fixture) occupy(w *waitingRoom, places int) {
+	w.taken.Add(func(error) {}, places, userOf(withUser(f.Context(), "", clientAddress)).path()...)
+}
+
 func (f *fixture) must(err error) {
 	f.Helper()
 	if err != nil {

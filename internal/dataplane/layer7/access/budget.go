@@ -2,8 +2,13 @@ package access
 
 import (
 	"context"
-	"sync/atomic"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
 	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 )
 
 const (
@@ -18,24 +23,133 @@ const (
 	maxBudgetWait = 10 * time.Second
 )
 
-// waitingRoom bounds the number and the memory of a tenant's requests that wait for something.
-type waitingRoom struct{ taken atomic.Int64 }
+var errTooManyWaiting = errors.New("too many requests are waiting for their checks")
 
-// enter reports whether there is room for a request of size bytes. Call leave in either case.
-func (w *waitingRoom) enter(size int) (leave func(), ok bool) {
-	places := int64(1 + size/placeBytes)
-	return func() { w.taken.Add(-places) }, w.taken.Add(places) <= maxChecks
+// user is the Route and the client of a request. The users of a tenant divide its budgets, first by Route.
+type user struct {
+	route  string
+	client netip.Prefix
+}
+
+// path returns the group of all clients of the Route, followed by u.
+func (u user) path() []user { return []user{{route: u.route}, u} }
+
+type userKey struct{}
+
+// withUser returns a context whose work counts toward a Route and a client.
+func withUser(ctx context.Context, route string, client netip.Addr) context.Context {
+	return context.WithValue(ctx, userKey{}, user{route: route, client: fairshare.Client(client)})
+}
+
+func userOf(ctx context.Context) user {
+	u, _ := ctx.Value(userKey{}).(user) // Contexts without a user share the zero value.
+	return u
+}
+
+// waitingRoom bounds the number and the memory of a tenant's requests that wait for something.
+type waitingRoom struct {
+	mu    sync.Mutex
+	taken fairshare.Tracker[user, context.CancelCauseFunc]
+}
+
+// enter finds room for a request of size bytes. If the room is full, the newest requests of a heavier user
+// leave it: their contexts end with the cause errTooManyWaiting. If there is no such user, enter returns that
+// error. Otherwise, wait with the new context, and then call leave.
+func (w *waitingRoom) enter(ctx context.Context, size int) (_ context.Context, leave func(), _ error) {
+	places, path := 1+size/placeBytes, userOf(ctx).path()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	for w.taken.Held()+places > maxChecks {
+		displaced := w.taken.Payer(0, path...).Newest()
+		if displaced == nil {
+			return nil, nil, errTooManyWaiting
+		}
+		displaced.Item(errTooManyWaiting)
+		displaced.Remove()
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	entry := w.taken.Add(cancel, places, path...)
+	return ctx, func() {
+		cancel(nil)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		entry.Remove()
+	}, nil
 }
 
 // timeBudget bounds the processor time for one kind of a tenant's work.
 type timeBudget struct {
-	// turn has an element while a request uses the budget. Only that request may call the methods.
+	// turn has an element while a request uses the budget. Only that request may call wait and charge.
 	turn chan struct{}
 	// notBefore is when the tenant has paid for its last work.
 	notBefore time.Time
+
+	mu sync.Mutex
+	// queues has an entry for each element of the paths of the waiting users.
+	queues map[user]*queue
 }
 
-func newTimeBudget() timeBudget { return timeBudget{turn: make(chan struct{}, 1)} }
+// queue lets one request at a time advance toward the turn.
+type queue struct {
+	head chan struct{}
+	// length includes the request at the head.
+	length int
+}
+
+func newTimeBudget() timeBudget {
+	return timeBudget{turn: make(chan struct{}, 1), queues: map[user]*queue{}}
+}
+
+// takeTurn waits until the request may use the budget, and returns false if ctx ends first. Otherwise, call
+// release after the work. A request first waits behind those of its client, and then behind the other clients
+// of its Route. Routes therefore alternate, and so do their clients, however many requests each one sends.
+func (b *timeBudget) takeTurn(ctx context.Context) (release func(), ok bool) {
+	path := slices.Compact(userOf(ctx).path()) // If the client is unknown, both elements are equal.
+	var held []chan struct{}
+	release = func() {
+		for _, semaphore := range slices.Backward(held) {
+			<-semaphore
+		}
+		b.leaveQueues(path)
+	}
+
+	queues := b.joinQueues(path)
+	slices.Reverse(queues)
+	for _, semaphore := range append(queues, b.turn) {
+		if !acquire(ctx, semaphore) {
+			release()
+			return nil, false
+		}
+		held = append(held, semaphore)
+	}
+	return release, true
+}
+
+func (b *timeBudget) joinQueues(path []user) (heads []chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, u := range path {
+		if b.queues[u] == nil {
+			b.queues[u] = &queue{head: make(chan struct{}, 1)}
+		}
+		b.queues[u].length++
+		heads = append(heads, b.queues[u].head)
+	}
+	return heads
+}
+
+func (b *timeBudget) leaveQueues(path []user) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, u := range path {
+		b.queues[u].length--
+		if b.queues[u].length == 0 {
+			delete(b.queues, u)
+		}
+	}
+}
 
 // wait returns true when the budget allows more work, or false if ctx ends first.
 func (b *timeBudget) wait(ctx context.Context) bool {

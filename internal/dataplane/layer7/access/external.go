@@ -21,12 +21,20 @@ import (
 const maxResponseBytes = 64 << 10
 
 func (c *check) askAuthenticator(ctx context.Context) Decision {
-	leave, ok := c.tenant.asking.enter(c.Size)
-	defer leave()
-	if !ok {
-		return c.fail(http.StatusServiceUnavailable, errors.New("too many requests are waiting for authenticators"))
+	ctx, leave, err := c.tenant.asking.enter(ctx, c.Size)
+	if err != nil {
+		return c.fail(http.StatusServiceUnavailable, err)
 	}
+	defer leave()
 
+	decision := c.askWithinLimit(ctx)
+	if decision.Reason == layer7.ReasonAuthenticatorFailed && errors.Is(context.Cause(ctx), errTooManyWaiting) {
+		return c.fail(http.StatusServiceUnavailable, errTooManyWaiting)
+	}
+	return decision
+}
+
+func (c *check) askWithinLimit(ctx context.Context) Decision {
 	if c.policy.External.MaxBodyBytes == 0 {
 		c.Body = nil
 	} else if !c.hasWholeBody() {

@@ -72,7 +72,7 @@ func TestUnusableAuthenticatorDenies(t *testing.T) {
 func TestWaitingRequestsAreLimited(t *testing.T) {
 	f := newFixture(t)
 	f.serve(lb.Backend{}, answer(200))
-	f.checker.tenant(blue).asking.taken.Store(maxChecks - 1)
+	f.occupy(&f.checker.tenant(blue).asking, maxChecks-1)
 	large := newRequest()
 	large.Size = placeBytes
 	f.equal("large request", f.ask(lb.ExternalAuth{Backend: authBackend}, large).Status, http.StatusServiceUnavailable)

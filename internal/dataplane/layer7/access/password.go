@@ -97,17 +97,19 @@ func (p *passwordChecker) verify(ctx context.Context, a attempt, requestSize int
 		return true, nil
 	}
 
-	leave, ok := p.waiting.enter(requestSize)
+	ctx, leave, err := p.waiting.enter(ctx, requestSize)
+	if err != nil {
+		return false, err
+	}
 	defer leave()
+
+	ctx, cancel := context.WithTimeout(ctx, maxBudgetWait)
+	defer cancel()
+	release, ok := p.takeTurn(ctx)
 	if !ok {
 		return false, errHashingBudget
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxBudgetWait)
-	defer cancel()
-	if !acquire(ctx, p.turn) {
-		return false, errHashingBudget
-	}
-	defer func() { <-p.turn }()
+	defer release()
 
 	// Browsers send several requests at once.
 	if remembered() {

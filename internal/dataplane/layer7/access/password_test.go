@@ -137,7 +137,7 @@ func TestWrongPasswordIsNotRemembered(t *testing.T) {
 
 func TestBusyCheckerAnswersOnlyTheRequestsThatNeedNoHashing(t *testing.T) {
 	for name, occupy := range map[string]func(*passwordChecker){
-		"full waiting room": func(p *passwordChecker) { p.waiting.taken.Store(maxChecks) },
+		"full waiting room": func(p *passwordChecker) { newFixture(t).occupy(&p.waiting, maxChecks) },
 		"slow hash":         func(p *passwordChecker) { p.turn <- struct{}{} },
 		"no free thread": func(p *passwordChecker) {
 			for range cap(p.threads) {

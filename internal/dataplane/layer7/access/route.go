@@ -252,18 +252,22 @@ func (t *tenant) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]s
 
 // startMatching waits for the tenant's budget. Unless it fails, call done after the work.
 func (t *tenant) startMatching(ctx context.Context) (done func(), err error) {
-	if ctx.Err() != nil || !acquire(ctx, t.matching.turn) {
+	if ctx.Err() != nil {
+		return nil, errMatchingBudget
+	}
+	release, ok := t.matching.takeTurn(ctx)
+	if !ok {
 		return nil, errMatchingBudget
 	}
 	if !t.matching.wait(ctx) {
-		<-t.matching.turn
+		release()
 		return nil, errMatchingBudget
 	}
 
 	start := time.Now()
 	return func() {
 		t.matching.charge(start)
-		<-t.matching.turn
+		release()
 	}, nil
 }
 

@@ -81,7 +81,7 @@ func (t *tenant) otherLimits(ctx context.Context, paths []*lb.LimitedPath, own L
 	if len(paths) == 0 {
 		return nil, true
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxSpellingWait)
+	ctx, cancel := context.WithTimeout(withUser(ctx, own.Route, r.Client), maxSpellingWait)
 	defer cancel()
 
 	path, _, _ := strings.Cut(r.URI, "?")
