@@ -120,7 +120,7 @@ long:
   packages: [test/kernel]
   tests: CgroupV2
   covers: &buffers [internal/dataplane/layer7/buffers.go, internal/dataplane/layer7/limits.go, internal/dataplane/layer7/sockets.go,
-    internal/dataplane/layer7/envoy, test/framework/slowpeer]
+    internal/dataplane/layer7/requests.go, internal/dataplane/layer7/envoy, test/framework/slowpeer]
 - name: http-neighbors
   about: Clients and backends that fill Envoy's memory
   needs: [build, envoy, ip, pgrep]

@@ -3,10 +3,13 @@
 package neighbors
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/slowpeer"
 )
 
@@ -49,6 +52,8 @@ func TestNoisyNeighbor(t *testing.T) {
 		}
 	})
 
+	t.Run("concurrent requests", testConcurrentRequests)
+
 	// Envoy keeps the heap that the streams have freed, although its overload manager no longer counts it.
 	t.Run("downloads after streams", func(t *testing.T) {
 		p := startProxy(t, 2*smallLimit, "")
@@ -64,5 +69,26 @@ func TestNoisyNeighbor(t *testing.T) {
 				t.Error("Envoy stays below its limit without the proxy")
 			}
 		})
+	}
+}
+
+// testConcurrentRequests has a few clients take all requests of the Route that a further client uses.
+func testConcurrentRequests(t *testing.T) {
+	const quota = 2000
+	p := startProxy(t, largeLimit, "")
+	p.setQuota(quota)
+	shared := target(noisy, attackedRoute)
+	t.Cleanup(slowpeer.HangingRequests().Open(t.Context(), shared, quota/layer7.MaxStreams+1).Close)
+
+	// The control is that Envoy refuses the requests above the quota.
+	poll.Eventually(t, timeout, "the proxy to reset the heavy clients", func(context.Context) error {
+		usage := p.plane.Usage()[noisy]
+		if usage.Rejected == 0 || usage.Open > quota*4/5 || !p.plane.Shortages()[layer7.RouteRef(noisy, attackedRoute)] {
+			return fmt.Errorf("the usage is %+v, with warnings for %v", usage, p.plane.Shortages())
+		}
+		return nil
+	})
+	if result := shared.SendDuring(t.Context(), neighborRequests, func() {}); result.Failed > 0 {
+		t.Errorf("%d of %d requests failed, the first with: %v", result.Failed, result.Sent, result.FirstError)
 	}
 }

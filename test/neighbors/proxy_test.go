@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http/httptest"
 	"net/netip"
 	"os"
@@ -63,6 +64,7 @@ type proxy struct {
 	*testing.T
 	plane   *layer7.Dataplane
 	backend *slowpeer.Backend
+	config  *lb.Config
 	// limit is Envoy's memory limit in bytes, and measure returns what counts toward it.
 	limit   int64
 	measure func() (slowpeer.Memory, error)
@@ -120,7 +122,7 @@ func (p *proxy) configure() {
 	delay(p.T, plainPort.Port(), 10*time.Millisecond)
 	delay(p.T, p.backend.Address().AddrPort().Port(), 10*time.Millisecond)
 
-	config := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{
+	p.config = &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{
 		landlord: {HTTPFrontends: []*lb.Frontend{frontend(plainPort, lb.ModeHTTP), frontend(tlsPort, lb.ModeHTTPS)}},
 		noisy:    snapshot(noisy, p.backend, attackedRoute, otherRoute),
 		quiet:    snapshot(quiet, p.startBackend(), attackedRoute),
@@ -131,8 +133,21 @@ func (p *proxy) configure() {
 		{Tenant: noisy, Name: "own"}: certificate,
 		{Tenant: quiet, Name: "own"}: certificate,
 	})
+	p.apply()
+}
+
+// setQuota changes the connection quota of the noisy tenant.
+func (p *proxy) setQuota(connections int) {
+	limited := snapshot(noisy, p.backend, attackedRoute, otherRoute)
+	limited.Limits.Connections = connections
+	p.config = &lb.Config{Tenants: maps.Clone(p.config.Tenants)}
+	p.config.Tenants[noisy] = limited
+	p.apply()
+}
+
+func (p *proxy) apply() {
 	poll.Eventually(p.T, 5*timeout, "Envoy to serve the configuration", func(ctx context.Context) error {
-		problems, err := p.plane.Apply(ctx, config)
+		problems, err := p.plane.Apply(ctx, p.config)
 		if err == nil && len(problems) > 0 {
 			return fmt.Errorf("%+v", problems)
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -176,6 +177,7 @@ func (d *Dataplane) BufferUsage() map[lb.TenantID]dataplane.BufferUsage {
 type limiters struct {
 	connections admission
 	buffers     *bufferLimiter
+	requests    *requestLimiter
 	// load is the Server's last answer.
 	load     Load
 	resetLog rate.Sometimes
@@ -187,6 +189,7 @@ func (d *Dataplane) enforceLimits(ctx context.Context) {
 	l := &limiters{
 		connections: admission{perClient: d.o.ConnectionsPerClient},
 		buffers:     newBufferLimiter(),
+		requests:    newRequestLimiter(),
 		resetLog:    rate.Sometimes{Interval: 10 * time.Second},
 	}
 	errorLog := rate.Sometimes{Interval: time.Minute}
@@ -242,10 +245,16 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 
 	var buffers bufferVerdict
 	if limitsBuffers && load.MemoryLimit > 0 {
-		buffers = l.buffers.decide(load, known.ofServer(sockets), requests, time.Now())
+		own := known.ofServer(sockets)
+		buffers = l.buffers.decide(load, own, requests, time.Now())
 		load.MemoryPercent = buffers.memoryPercent
-		reporter.ReportLongRequests(buffers.report)
 		d.publishBufferUsage(l, settings, buffers)
+
+		inspects := l.requests.update(load, l.connections.usage, time.Now())
+		for _, r := range d.heavyRequests(l, settings, own, requests) {
+			buffers.resets[r.clientSide()] = true
+		}
+		reporter.ReportLongRequests(buffers.report || inspects)
 	}
 
 	l.connections.trusted = settings.trusted
@@ -266,6 +275,28 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	}
 	settings.keepSharedListenersOpen(verdict.refusals)
 	return d.refuse(ctx, verdict.refusals)
+}
+
+// heavyRequests returns the requests of the clients that must make room at a tenant's limit, and reports them.
+func (d *Dataplane) heavyRequests(l *limiters, settings *limitSettings, open map[connection]serverSocket, requests []LongRequest) []LongRequest {
+	candidates := slices.DeleteFunc(slices.Clone(requests), func(r LongRequest) bool {
+		_, isOpen := open[r.clientSide()]
+		hidesClients := settings.trusted[r.ClientLocal].Contains(r.Client)
+		return !isOpen || hidesClients
+	})
+
+	ended := l.requests.decide(candidates, time.Now())
+	for _, r := range ended {
+		d.shortages.Record(r.Route)
+	}
+	if len(ended) > 0 {
+		first := ended[0]
+		l.resetLog.Do(func() {
+			d.o.Logger.Warn("resetting HTTP connections of a client that has too many concurrent requests", "requests", len(ended),
+				"tenant", first.Route.Namespace, "route", first.Route.Name, "client", fairshare.Client(first.Client))
+		})
+	}
+	return ended
 }
 
 // publishBufferUsage tells the administrator and the owners of the Routes about a round.
@@ -294,7 +325,7 @@ func (d *Dataplane) publishBufferUsage(l *limiters, settings *limitSettings, v b
 
 var _ dataplane.ShortageReporter = (*Dataplane)(nil)
 
-// Shortages implements dataplane.ShortageReporter. It returns the Routes whose buffers held too much memory.
+// Shortages implements dataplane.ShortageReporter. It returns the Routes that have lost connections at a limit.
 func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.shortages.Recent() }
 
 func (d *Dataplane) serverLoad(ctx context.Context) (load Load, answered bool) {

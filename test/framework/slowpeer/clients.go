@@ -65,7 +65,16 @@ func Streams() Attack {
 	return Attack{Name: "streams", IsBurst: true, bytesPerConnection: 48 << 20, open: stallStreams(endless, ""), usesTLS: true}
 }
 
-// Attacks returns all kinds of Attack. The Target must compress text with zstd if a client asks for that.
+// HangingRequests returns the Attack of HTTP/2 clients whose requests the Backend never answers. It takes little memory.
+func HangingRequests() Attack {
+	open := func(_ context.Context, c net.Conn, host string) error {
+		_, err := openStreams(c, host, "/stall", "")
+		return err
+	}
+	return Attack{Name: "hanging requests", bytesPerConnection: 4 << 20, open: open, usesTLS: true}
+}
+
+// Attacks returns each Attack that fills memory. The Target must compress text with zstd if a client asks for that.
 func Attacks() []Attack {
 	return []Attack{
 		Downloads(),
@@ -167,28 +176,9 @@ func stallUpload(_ context.Context, c net.Conn, host string) error {
 // stallStreams requests responses of the given size on HTTP/2 streams that have no window for a body.
 func stallStreams(size int, encoding string) func(context.Context, net.Conn, string) error {
 	return func(_ context.Context, c net.Conn, host string) error {
-		secure := tls.Client(c, &tls.Config{ServerName: host, NextProtos: []string{"h2"}, InsecureSkipVerify: true})
-		fmt.Fprint(secure, http2.ClientPreface)
-		frames := http2.NewFramer(secure, secure)
-		if err := frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize}); err != nil {
+		frames, err := openStreams(c, host, fmt.Sprint("/download?bytes=", size), encoding)
+		if err != nil {
 			return err
-		}
-
-		var block bytes.Buffer
-		encoder := hpack.NewEncoder(&block)
-		path := fmt.Sprint("/download?bytes=", size)
-		for _, h := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", host}, {":path", path}, {"accept-encoding", encoding}} {
-			// Sensitive fields stay out of the connection's table, so the block is valid for every stream.
-			if err := encoder.WriteField(hpack.HeaderField{Name: h[0], Value: h[1], Sensitive: true}); err != nil {
-				return err
-			}
-		}
-
-		for i := range uint32(streamsPerConnection) {
-			request := http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: block.Bytes(), EndHeaders: true, EndStream: true}
-			if err := frames.WriteHeaders(request); err != nil {
-				return err
-			}
 		}
 		for answered := 0; answered < streamsPerConnection; {
 			frame, err := frames.ReadFrame()
@@ -201,6 +191,33 @@ func stallStreams(size int, encoding string) func(context.Context, net.Conn, str
 		}
 		return nil
 	}
+}
+
+// openStreams sends as many requests as one HTTP/2 connection can have.
+func openStreams(c net.Conn, host, path, encoding string) (*http2.Framer, error) {
+	secure := tls.Client(c, &tls.Config{ServerName: host, NextProtos: []string{"h2"}, InsecureSkipVerify: true})
+	fmt.Fprint(secure, http2.ClientPreface)
+	frames := http2.NewFramer(secure, secure)
+	if err := frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize}); err != nil {
+		return nil, err
+	}
+
+	var block bytes.Buffer
+	encoder := hpack.NewEncoder(&block)
+	for _, h := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", host}, {":path", path}, {"accept-encoding", encoding}} {
+		// Sensitive fields stay out of the connection's table, so the block is valid for every stream.
+		if err := encoder.WriteField(hpack.HeaderField{Name: h[0], Value: h[1], Sensitive: true}); err != nil {
+			return nil, err
+		}
+	}
+
+	for i := range uint32(streamsPerConnection) {
+		request := http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: block.Bytes(), EndHeaders: true, EndStream: true}
+		if err := frames.WriteHeaders(request); err != nil {
+			return nil, err
+		}
+	}
+	return frames, nil
 }
 
 // idle sends one request, after which only the long idle timeout applies.
