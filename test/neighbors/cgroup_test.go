@@ -21,11 +21,16 @@ const (
 	guestEnv = "FAIRLEAD_TEST_CGROUP_V2"
 	// cgroupLimit is small, because the guest is slow.
 	cgroupLimit = 128 << 20
+	// guestClients start at the same time. Each can add 6 MiB before the proxy reacts, so the burst must shrink
+	// with the limit: it corresponds to 64 clients with the default of 2 GiB.
+	guestClients = 4
 )
 
 // testInGuest runs in the guest of TestCgroupV2, where the kernel itself enforces Envoy's limit.
 func testInGuest(t *testing.T) {
-	for _, attack := range []slowpeer.Attack{slowpeer.Downloads(), slowpeer.Uploads()} {
+	downloads, uploads := slowpeer.Downloads(), slowpeer.Uploads()
+	downloads.ParallelClients, uploads.ParallelClients = guestClients, guestClients
+	for _, attack := range []slowpeer.Attack{downloads, uploads} {
 		t.Run(attack.Name, func(t *testing.T) {
 			p := startProxyInCgroup(t)
 			p.expectIsolation(attack, target(quiet, attackedRoute), 200)
@@ -40,7 +45,7 @@ func testInGuest(t *testing.T) {
 		p := startProxyInCgroup(t)
 		p.stop()
 		neighbor := target(quiet, attackedRoute)
-		result := neighbor.SendDuring(t.Context(), 200, func() { p.attack(slowpeer.Downloads()) })
+		result := neighbor.SendDuring(t.Context(), 200, func() { p.attack(downloads) })
 		if result.Failed == 0 {
 			t.Errorf("none of the neighbor's %d requests failed", result.Sent)
 		}

@@ -3,6 +3,7 @@ package slowpeer
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -25,8 +26,8 @@ const (
 	endless = 1 << 40
 	// streamsPerConnection is Fairlead's limit for HTTP/2.
 	streamsPerConnection = 128
-	// parallelClients is the number of connections that start at the same time.
-	parallelClients = 16
+	// defaultParallelClients is the default of Attack.ParallelClients.
+	defaultParallelClients = 16
 	// clientAddresses is the number of source addresses, which keeps each one below the limit for a client.
 	clientAddresses = 8
 	// patience is how long a client waits for each step.
@@ -44,6 +45,8 @@ type Attack struct {
 	Name string
 	// IsBurst is true if the attack fills memory as fast as Envoy can copy, which needs a limit of 1 GiB to absorb.
 	IsBurst bool
+	// ParallelClients is the number of connections that start at the same time. The default is 16.
+	ParallelClients int
 	// bytesPerConnection is about what one connection makes an Envoy without limits hold.
 	bytesPerConnection int64
 	open               func(ctx context.Context, c net.Conn, host string) error
@@ -108,7 +111,7 @@ func (a Attack) Run(ctx context.Context, target Target, bytes int64) *Held {
 func (a Attack) Open(ctx context.Context, target Target, connections int) *Held {
 	held := &Held{}
 	var clients errgroup.Group
-	clients.SetLimit(parallelClients)
+	clients.SetLimit(cmp.Or(a.ParallelClients, defaultParallelClients))
 	for i := range connections {
 		clients.Go(func() error {
 			c, err := a.connect(ctx, target, net.IPv4(127, 0, 66, byte(1+i%clientAddresses)))
