@@ -70,7 +70,12 @@ type round struct {
 // userOf returns a load balancer without a name if the connection has outlived its port.
 func (r *round) userOf(f *flow) user {
 	tenant := r.tenantsByMark[f.mark.withoutState()]
-	u := user{loadBalancer: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(tenant)}, client: fairshare.Client(f.client.Addr())}
+	u := user{
+		loadBalancer: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(tenant)},
+		protocol:     f.protocol,
+		client:       fairshare.Client(f.client.Addr()),
+		unanswered:   f.isUnanswered(),
+	}
 	if owner := r.owners[f.socket()]; owner.Tenant == tenant {
 		u.loadBalancer.Name = owner.LoadBalancer
 	}
@@ -165,9 +170,9 @@ func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsa
 }
 
 // refuse adds the ports of crowded load balancers, and the heavy clients of others.
-func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, crowded map[lb.ObjectRef]bool) {
+func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, crowded map[party]bool) {
 	for u, sockets := range c.sockets {
-		isRefused := clients[u] || crowded[u.loadBalancer]
+		isRefused := clients[u] || crowded[u.loadBalancerParty()]
 		if !isRefused || u.loadBalancer.Name == "" {
 			continue
 		}

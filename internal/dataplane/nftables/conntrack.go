@@ -103,7 +103,10 @@ func (f *flow) isOpen() bool { return !f.isHandshake() && !f.isClosed() }
 
 // isSpare reports whether deleting the entry interrupts nothing. A UDP client that is never answered only
 // gets another source port.
-func (f *flow) isSpare() bool { return f.isClosed() || f.protocol == unix.IPPROTO_UDP && !f.answered }
+func (f *flow) isSpare() bool { return f.isClosed() || f.isUnanswered() }
+
+// isUnanswered reports whether f is a UDP flow whose target has sent nothing.
+func (f *flow) isUnanswered() bool { return f.protocol == unix.IPPROTO_UDP && !f.answered }
 
 // dumpFlows calls the function each for every conntrack entry with mark&mask == m. The callback
 // must not retain the flow.

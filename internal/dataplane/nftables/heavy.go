@@ -11,43 +11,83 @@ import (
 // in crowdSize of those of its load balancer.
 const crowdSize = 256
 
-// user is a client of a load balancer.
+// user is a client of a load balancer. Each protocol counts separately, because anyone can forge the source of
+// a datagram, which must not cost that client its TCP connections.
 type user struct {
 	loadBalancer lb.ObjectRef
+	protocol     byte
+	client       netip.Prefix
+	// unanswered is true for the client's UDP flows that no target has answered.
+	unanswered bool
+}
+
+// party holds the users that compete with other parties as one. It is either a load balancer, or a client that
+// uses several and holds more than any of them.
+type party struct {
+	loadBalancer lb.ObjectRef
+	protocol     byte
 	client       netip.Prefix
 }
+
+func (u user) loadBalancerParty() party {
+	return party{loadBalancer: u.loadBalancer, protocol: u.protocol}
+}
+func (u user) clientParty() party { return party{client: u.client, protocol: u.protocol} }
 
 // holdings counts the conntrack entries that use one resource: a tenant's connections, or the source
 // ports toward one target port. It decides who pays when that resource runs out, and does no I/O.
 type holdings map[user]int
 
-// heaviest returns the users whose new connections must be refused. They belong to the load balancers that
-// hold at least half as much as the largest. If a few clients hold most of such a load balancer's entries,
-// the same rule selects among those. Otherwise the whole load balancer is in crowded.
-func (h holdings) heaviest() (clients map[user]bool, crowded map[lb.ObjectRef]bool) {
-	totals, largestClient := map[lb.ObjectRef]int{}, map[lb.ObjectRef]int{}
-	var largest int
+// parties returns a function that finds the party of a user.
+func (h holdings) parties() func(user) party {
+	byLoadBalancer, byClient := map[party]int{}, map[party]int{}
+	largest := fairshare.LightClient
 	for u, held := range h {
-		totals[u.loadBalancer] += held
-		largestClient[u.loadBalancer] = max(largestClient[u.loadBalancer], held)
-		largest = max(largest, totals[u.loadBalancer])
+		byClient[u.clientParty()] += held
+		byLoadBalancer[u.loadBalancerParty()] += held
+		largest = max(largest, byLoadBalancer[u.loadBalancerParty()])
 	}
 
-	standsOut := func(u user) bool { return h[u] > max(fairshare.LightClient, totals[u.loadBalancer]/crowdSize) }
-	heldByFew := map[lb.ObjectRef]int{}
+	return func(u user) party {
+		if byClient[u.clientParty()] > largest {
+			return u.clientParty()
+		}
+		return u.loadBalancerParty()
+	}
+}
+
+// heaviest returns the users whose new connections must be refused. They belong to the parties that hold at
+// least half as much as the largest. If a few clients hold most of such a party's entries, the same rule
+// selects among those. Otherwise the whole load balancer is in crowded.
+func (h holdings) heaviest() (clients map[user]bool, crowded map[party]bool) {
+	partyOf := h.parties()
+	totals, largestUser := map[party]int{}, map[party]int{}
+	var largest int
+	for u, held := range h {
+		p := partyOf(u)
+		totals[p] += held
+		largestUser[p] = max(largestUser[p], held)
+		largest = max(largest, totals[p])
+	}
+
+	standsOut := func(u user) bool {
+		p := partyOf(u)
+		return p.client.IsValid() || h[u] > max(fairshare.LightClient, totals[p]/crowdSize)
+	}
+	heldByFew := map[party]int{}
 	for u, held := range h {
 		if standsOut(u) {
-			heldByFew[u.loadBalancer] += held
+			heldByFew[partyOf(u)] += held
 		}
 	}
 
-	clients, crowded = map[user]bool{}, map[lb.ObjectRef]bool{}
+	clients, crowded = map[user]bool{}, map[party]bool{}
 	for u, held := range h {
-		switch total := totals[u.loadBalancer]; {
-		case 2*total < largest:
-		case 2*heldByFew[u.loadBalancer] < total:
-			crowded[u.loadBalancer] = true
-		case standsOut(u) && 2*held >= largestClient[u.loadBalancer]:
+		switch p := partyOf(u); {
+		case 2*totals[p] < largest:
+		case 2*heldByFew[p] < totals[p]:
+			crowded[p] = true
+		case standsOut(u) && 2*held >= largestUser[p]:
 			clients[u] = true
 		}
 	}
@@ -55,15 +95,21 @@ func (h holdings) heaviest() (clients map[user]bool, crowded map[lb.ObjectRef]bo
 }
 
 // debts returns how many entries each user must give up to free a number of them. Each one comes from the
-// heaviest client of the heaviest load balancer.
+// heaviest user of the heaviest party. The unanswered flows of a party count as one user, so that datagrams
+// from many forged addresses do not make a real client the heaviest.
 func (h holdings) debts(excess int) holdings {
 	if excess <= 0 {
 		return nil
 	}
 
-	var tracker fairshare.Tracker[user, user]
+	partyOf := h.parties()
+	var tracker fairshare.Tracker[any, user]
 	for u, held := range h {
-		tracker.Add(u, held, user{loadBalancer: u.loadBalancer}, u)
+		pooled := u
+		if u.unanswered {
+			pooled = user{unanswered: true}
+		}
+		tracker.Add(u, held, partyOf(u), pooled, u)
 	}
 
 	debts := holdings{}

@@ -24,11 +24,12 @@ func (h holdings) withCrowd(loadBalancer string, clients, each int) holdings {
 
 func TestOnlyHeaviestUsersAreRefused(t *testing.T) {
 	first, second := userNumber("web", 1), userNumber("web", 2)
-	web := map[lb.ObjectRef]bool{{Name: "web"}: true}
+	web := map[party]bool{first.loadBalancerParty(): true}
+	atDNS, atMail := userNumber("dns", 1), userNumber("mail", 1)
 	for name, c := range map[string]struct {
 		held    holdings
 		clients map[user]bool
-		crowded map[lb.ObjectRef]bool
+		crowded map[party]bool
 	}{
 		"one client beside a crowd": {held: holdings{first: 900}.withCrowd("web", 50, 2), clients: map[user]bool{first: true}},
 		"two similar clients":       {held: holdings{first: 500, second: 300}, clients: map[user]bool{first: true, second: true}},
@@ -37,6 +38,10 @@ func TestOnlyHeaviestUsersAreRefused(t *testing.T) {
 		"a crowd beside one client": {held: holdings{first: 100}.withCrowd("web", 900, 1), crowded: web},
 		"a crowd of busy clients":   {held: holdings{}.withCrowd("web", 1000, 50), crowded: web},
 		"a tiny quota":              {held: holdings{first: 10}, crowded: web},
+		"one client of several load balancers": {
+			held:    holdings{first: 5, atDNS: 100, atMail: 100}.withCrowd("web", 100, 1),
+			clients: map[user]bool{atDNS: true, atMail: true},
+		},
 	} {
 		clients, crowded := c.held.heaviest()
 		if !maps.Equal(clients, c.clients) || !maps.Equal(crowded, c.crowded) {
@@ -47,8 +52,21 @@ func TestOnlyHeaviestUsersAreRefused(t *testing.T) {
 
 func TestHeaviestClientsOfHeaviestLoadBalancerPay(t *testing.T) {
 	first, second := userNumber("web", 1), userNumber("web", 2)
-	held := holdings{first: 60, second: 50, userNumber("web", 3): 5, userNumber("dns", 1): 70}
+	held := holdings{first: 60, second: 50, userNumber("web", 3): 5, userNumber("dns", 4): 70}
 	if got := held.debts(30); !maps.Equal(got, holdings{first: 20, second: 10}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestUnansweredFlowsOfCrowdPayBeforeRealClient(t *testing.T) {
+	genuine := userNumber("vpn", 1)
+	held := holdings{genuine: 4}
+	for n := range 100 {
+		forged := userNumber("vpn", n)
+		forged.unanswered = true
+		held[forged] = 1
+	}
+	if got := held.debts(50); len(got) != 50 || got[genuine] > 0 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,14 +102,63 @@ func TestNoisyNeighbor(t *testing.T) {
 			open, err := w.dp.CountConnections()
 			return err == nil && open <= held
 		})
-		for _, s := range neighbors {
-			if err := s.echo(); err != nil {
-				t.Errorf("a neighbor's connection broke: %v", err)
-			}
-		}
+		w.expectConnectionsOpen(neighbors)
 		w.expectOnlyShortageOf("noisy")
 	})
+
+	t.Run("TenantConnectionsOfOneClientAtManyServices", func(t *testing.T) {
+		w := newNoisyEnv(t, quota)
+		var crowd []*session
+		for n := range quota / 5 {
+			crowd = append(crowd, w.mustDial(crowdAddress(n), quietVIP))
+		}
+		for n := 0; w.dp.Usage()["acme"].Open < quota; n++ {
+			w.dial(w.client, noisyClient, smallVIP(n%smallServices))
+			time.Sleep(20 * time.Millisecond)
+		}
+
+		w.expectConnectionsServed(quietClient, quietVIP)
+		w.connectUntilRefused(smallVIP(0), func(int) string { return noisyClient })
+		w.expectConnectionsOpen(crowd)
+	})
+
+	for name, forged := range map[string]func(int) string{
+		"ForgedDatagramsOfVictim": func(int) string { return quietClient },
+		"ForgedDatagramsOfCrowd":  crowdAddress,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newNoisyEnv(t, quota)
+			victim := w.expectConnectionsServed(quietClient, noisyVIP)
+			w.sendFlows(noisyVIP, quota, forged)
+			w.expectFlowsRefused(forged(0), noisyVIP)
+
+			w.makeRoomFor(quota / 2)
+			w.expectConnectionsOpen(victim)
+			w.expectConnectionsServed(quietClient, noisyVIP)
+		})
+	}
+
+	// WireGuard behaves like this target, which answers only its real peer.
+	t.Run("ForgedDatagramsWithoutAnswer", func(t *testing.T) {
+		w := newNoisyEnv(t, quota)
+		w.expectFlowsServed(quietClient, noisyVIP)
+		answered := func() int { return strings.Count(w.run(w.host, "conntrack", "-L", "-p", "udp", "-u", "SEEN_REPLY"), "mark=") }
+		before := answered()
+		w.run(w.targets, "nft", "table ip mute { chain output { type filter hook output priority 0; meta l4proto udp drop; }; }")
+		w.sendFlows(noisyVIP, quota, func(int) string { return quietClient })
+		w.expectFlowsRefused(quietClient, noisyVIP)
+
+		w.makeRoomFor(quota / 2)
+		if after := answered(); before == 0 || after != before {
+			t.Errorf("%d of the victim's %d flows are left", after, before)
+		}
+	})
 }
+
+// smallServices is the number of further load balancers in newNoisyEnv.
+const smallServices = 10
+
+func smallVIP(n int) string { return fmt.Sprintf("198.18.1.%d:80", 1+n) }
 
 // newNoisyEnv has one tenant with the load balancers noisy and quiet, which share their only target.
 func newNoisyEnv(t *testing.T, quota int) *testEnv {
@@ -128,6 +178,9 @@ func newNoisyEnv(t *testing.T, quota int) *testEnv {
 		frontend("acme", "noisy", lb.UDP, noisyVIP, "noisy").
 		frontend("acme", "noisy", lb.UDP, noisyVIP6, "noisy6").
 		frontend("acme", "quiet", lb.TCP, quietVIP, "quiet")
+	for n := range smallServices {
+		b.frontend("acme", fmt.Sprint("small", n), lb.TCP, smallVIP(n), "quiet")
+	}
 	b.tenant("acme").Limits.Connections = quota
 	w.apply(b.build())
 	return w
@@ -177,6 +230,25 @@ func (w *testEnv) expectConnectionsServed(from, to string) (sessions []*session)
 		sessions = append(sessions, w.mustDial(from, to))
 	}
 	return sessions
+}
+
+func (w *testEnv) expectConnectionsOpen(sessions []*session) {
+	w.t.Helper()
+	for i, s := range sessions {
+		if err := s.echo(); err != nil {
+			w.t.Fatalf("connection %d of %d broke: %v", i+1, len(sessions), err)
+		}
+	}
+}
+
+// makeRoomFor connects light clients to a tenant at its limit, and waits until others have paid for them.
+func (w *testEnv) makeRoomFor(connections int) {
+	w.t.Helper()
+	held := w.dp.Usage()["acme"].Open
+	for n := range connections {
+		w.mustDial(crowdAddress(n), smallVIP(n%smallServices))
+	}
+	w.eventually("the heaviest user makes room", func() bool { return w.entries() <= held })
 }
 
 func (w *testEnv) expectOnlyShortageOf(loadBalancer string) {
