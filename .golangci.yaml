@@ -111,6 +111,7 @@ linters:
             - fairlead.dev/fairlead/internal/model/tunneladdr
             - fairlead.dev/fairlead/internal/dataplane/fairshare
             - fairlead.dev/fairlead/internal/dataplane/netfilter
+            - fairlead.dev/fairlead/internal/dataplane/socketmem
             - fairlead.dev/fairlead/internal/tunnel
           deny:
             - pkg: fairlead.dev/fairlead/internal

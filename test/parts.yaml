@@ -94,10 +94,11 @@ long:
   covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
     internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
-  about: Clients and Services that use up connections and source ports
-  needs: [nft, conntrack]
-  packages: [internal/dataplane/nftables]
-  covers: [internal/dataplane/nftables, internal/dataplane/fairshare]
+  about: Clients and Services that use up connections, source ports and kernel memory
+  needs: [nft, conntrack, ip]
+  packages: [internal/dataplane/builtin, internal/dataplane/nftables]
+  covers: [internal/dataplane/builtin, internal/dataplane/nftables, internal/dataplane/fairshare,
+    internal/dataplane/socketmem]
 - name: http
   about: HTTP timeouts
   needs: [envoy]

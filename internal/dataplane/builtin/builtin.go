@@ -45,8 +45,10 @@ type Dataplane struct {
 	dialed sync.Map
 	// lastSamples is the length of the last result of ReadCounters, and the capacity of the next.
 	lastSamples atomic.Int64
-	// exhaustionLog and acceptErrorLog rate-limit error logs.
-	exhaustionLog, acceptErrorLog rate.Sometimes
+	// exhaustionLog, acceptErrorLog and memoryLog rate-limit logs.
+	exhaustionLog, acceptErrorLog, memoryLog rate.Sometimes
+	// closing is closed by the first call of Close.
+	closing chan struct{}
 	// running counts accept loops and connections.
 	running sync.WaitGroup
 	// idle is set before the first TCP listener opens.
@@ -79,6 +81,8 @@ func New(o Options) *Dataplane {
 	return &Dataplane{
 		exhaustionLog:   rate.Sometimes{Interval: time.Minute},
 		acceptErrorLog:  rate.Sometimes{Interval: time.Minute},
+		memoryLog:       rate.Sometimes{Interval: time.Minute},
+		closing:         make(chan struct{}),
 		opts:            o,
 		maxFlows:        int64(min(o.MaxFlows, localPortLimit())),
 		log:             o.Logger,
@@ -146,6 +150,9 @@ func (d *Dataplane) Observe() dataplane.Observation {
 func (d *Dataplane) Close(ctx context.Context) error {
 	defer d.releasePorts() // UDP flows need their redirects until they end.
 	d.mu.Lock()
+	if !d.closed {
+		close(d.closing)
+	}
 	d.closed = true
 	open := make([]*frontend, 0, len(d.frontends))
 	for _, l := range d.listeners {

@@ -17,6 +17,8 @@ type conn struct {
 	frontendLink, targetLink link
 	// lastActive is the time of the last transfer. It is updated only if an idle timeout is set.
 	lastActive atomic.Int64
+	// piped is the number of bytes in the pipes of both directions.
+	piped atomic.Int64
 
 	// closed is true once the connection has ended. An upstream socket that connects later is closed
 	// immediately.

@@ -27,6 +27,9 @@
 // target, or is outside the frontend's Sources, therefore gets a reset instead of "connection
 // refused".
 //
+// A stalled connection holds megabytes of kernel memory. If all connections together exceed their
+// budget, the proxy resets the largest ones of the heaviest tenant, load balancer and client.
+//
 // # UDP
 //
 // Each client address and port forms a flow with its own socket to a target. One goroutine per

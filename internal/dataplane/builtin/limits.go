@@ -39,23 +39,34 @@ type tenantUsage struct {
 	rejected uint64
 }
 
-// holder is one level of a path in limiter.sessions: a tenant, a load balancer or a client.
+// holder is one level of a path in a fairshare.Tracker: a tenant, a load balancer or a client. Each protocol counts
+// separately, because anyone can forge the source of a datagram, which must not cost that client its TCP connections.
 type holder struct {
 	name   string
 	client netip.Prefix
+	isUDP  bool
 }
+
+// The lengths of the prefixes of ticket.path.
+const tenantLevels, loadBalancerLevels = 1, 2
 
 // ticket is what a connection or flow holds of its tenant's limits.
 type ticket struct {
 	session session
 	port    lb.FrontendID
 	cost    cost
-	// entry is nil unless the cost is charged. limiter.mu guards it.
-	entry *fairshare.Entry[holder, *ticket]
+	// entry and clientEntry are nil unless the cost is charged. limiter.mu guards them.
+	entry, clientEntry *fairshare.Entry[holder, *ticket]
+}
+
+func (t *ticket) tenant() holder { return holder{name: string(t.port.Tenant)} }
+
+func (t *ticket) client() holder {
+	return holder{client: fairshare.Client(t.session.clientAddr()), isUDP: t.port.Protocol == lb.UDP}
 }
 
 func (t *ticket) path() []holder {
-	return []holder{{name: string(t.port.Tenant)}, {name: t.port.LoadBalancer}, {client: fairshare.Client(t.session.clientAddr())}}
+	return []holder{t.tenant(), {name: t.port.LoadBalancer, isUDP: t.port.Protocol == lb.UDP}, t.client()}
 }
 
 func (t *ticket) loadBalancer() lb.ObjectRef {
@@ -70,7 +81,8 @@ type limiter struct {
 	mu                          sync.Mutex
 	capacity, files, admissions int
 	tenants                     map[lb.TenantID]tenantUsage
-	sessions                    fairshare.Tracker[holder, *ticket]
+	// sessions has the paths of ticket.path. byClient has the same tickets without the level of load balancers.
+	sessions, byClient fairshare.Tracker[holder, *ticket]
 }
 
 func (l *limiter) apply(changes []lb.LimitsChange) {
@@ -122,14 +134,14 @@ func (l *limiter) admit(t *ticket) bool {
 func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	id, path := t.port.Tenant, t.path()
+	id := t.port.Tenant
 
 	var missingFiles int
 	if !l.fitsLocked(id, t.cost) {
 		missingFiles = t.cost.files
 	}
 	for missingFiles > 0 {
-		loser := l.payerLocked(path)
+		loser := l.payerLocked(t)
 		if loser == nil {
 			l.recordLossLocked(t)
 			return losers, false
@@ -141,14 +153,42 @@ func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	}
 
 	l.storeLocked(id, l.tenants[id], t.cost)
-	t.entry = l.sessions.Add(t, 1, path...)
+	t.entry = l.sessions.Add(t, 1, t.path()...)
+	t.clientEntry = l.byClient.Add(t, 1, t.tenant(), t.client())
 	return losers, true
 }
 
 // payerLocked returns the newest session of the tenant's heaviest user, or nil if the newcomer must be refused.
-// A crowd of light clients keeps its sessions when more of them arrive at the same load balancer.
-func (l *limiter) payerLocked(newcomer []holder) *ticket {
-	const tenantLevels, loadBalancerLevels = 1, 2
+func (l *limiter) payerLocked(newcomer *ticket) *ticket {
+	payer := l.payerByLoadBalancerLocked(newcomer.path())
+	dominant := l.dominantClientLocked(newcomer.tenant())
+	switch {
+	case dominant == nil, payer != nil && payer.client() == dominant.client():
+		return payer
+	case newcomer.client() == dominant.client():
+		return nil
+	}
+	return dominant
+}
+
+// dominantClientLocked returns the newest session of a client that uses several load balancers of a tenant, and
+// holds more than any of them. It returns nil if there is no such client.
+func (l *limiter) dominantClientLocked(tenant holder) *ticket {
+	newest := l.byClient.Heaviest(tenant).Newest()
+	if newest == nil {
+		return nil
+	}
+
+	largest := l.sessions.Heaviest(tenant).Newest().Item.path()[:loadBalancerLevels]
+	if l.byClient.Held(tenant, newest.Item.client()) <= max(l.sessions.Held(largest...), fairshare.LightClient) {
+		return nil
+	}
+	return newest.Item
+}
+
+// payerByLoadBalancerLocked compares the load balancers first, and then their clients. A crowd of light clients
+// keeps its sessions when more of them arrive at the same load balancer.
+func (l *limiter) payerByLoadBalancerLocked(newcomer []holder) *ticket {
 	payer := l.sessions.Payer(tenantLevels, newcomer...).Newest()
 	if payer == nil {
 		return nil
@@ -159,6 +199,24 @@ func (l *limiter) payerLocked(newcomer []holder) *ticket {
 		return nil
 	}
 	return payer.Item
+}
+
+func (l *limiter) countSessions() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sessions.Held()
+}
+
+func (l *limiter) tickets() []*ticket {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sessions.Items()
+}
+
+func (l *limiter) recordLoss(t *ticket) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recordLossLocked(t)
 }
 
 func (l *limiter) recordLossLocked(t *ticket) {
@@ -183,7 +241,8 @@ func (l *limiter) leaveLocked(t *ticket) {
 		return
 	}
 	t.entry.Remove()
-	t.entry = nil
+	t.clientEntry.Remove()
+	t.entry, t.clientEntry = nil, nil
 	l.storeLocked(t.port.Tenant, l.tenants[t.port.Tenant], cost{-t.cost.files, -t.cost.connections})
 }
 

@@ -105,7 +105,8 @@ func (d *Dataplane) listen(l *listener, f *os.File) error {
 	return nil
 }
 
-// startIdleListeners sets d.idle unless it is set. The caller must hold d.mu.
+// startIdleListeners sets d.idle unless it is set, and then starts the goroutines that only TCP needs.
+// The caller must hold d.mu.
 func (d *Dataplane) startIdleListeners() error {
 	if d.idle != nil {
 		return nil
@@ -120,6 +121,7 @@ func (d *Dataplane) startIdleListeners() error {
 		d.running.Go(func() { d.acceptUntilIdle(ln) })
 	}
 	d.running.Go(func() { idle.run(wake) })
+	d.running.Go(d.limitMemory)
 	return nil
 }
 

@@ -39,6 +39,8 @@ type Options struct {
 	// one tenant half. It defaults to DefaultMaxFlows or a quarter of the open file limit, whichever
 	// is lower. Flows never take more than three quarters of the host's ephemeral ports.
 	MaxFlows int
+	// MaxSocketBytes replaces the limit on the kernel memory of all TCP connections in tests.
+	MaxSocketBytes int
 	// DisableLimits turns off the per-tenant connection limits, so that benchmarks can measure their cost.
 	DisableLimits bool
 	// DisableCounters turns off the traffic counters, so that benchmarks can measure their cost.

@@ -25,8 +25,9 @@ func (d *Dataplane) relay(c *conn, m *target, idle time.Duration) {
 	}
 	began := time.Now()
 	var e relayState
-	toTarget := pump{d: d, from: c.client, to: c.upstream, bytes: c.front.counters.receivedBytes, lastActive: active}
-	toClient := pump{d: d, from: c.upstream, to: c.client, bytes: c.front.counters.sentBytes, lastActive: active, onFirstRead: m.clearResets}
+	toTarget := pump{d: d, from: c.client, to: c.upstream, bytes: c.front.counters.receivedBytes, lastActive: active, piped: &c.piped}
+	toClient := pump{d: d, from: c.upstream, to: c.client, bytes: c.front.counters.sentBytes, lastActive: active, piped: &c.piped}
+	toClient.onFirstRead = m.clearResets
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -40,6 +41,9 @@ func (d *Dataplane) relay(c *conn, m *target, idle time.Duration) {
 	if e.broken.Load() {
 		c.abort()
 		return
+	}
+	if toTarget.copied+toClient.copied > maxOrphanBytes {
+		c.awaitDelivery()
 	}
 	c.finish()
 }
@@ -85,6 +89,9 @@ type pump struct {
 	from, to   *sock
 	bytes      *trafficCounter
 	lastActive *atomic.Int64
+	// piped is conn.piped. copied counts the bytes that did not pass a pipe.
+	piped  *atomic.Int64
+	copied int
 	// onFirstRead, if not nil, is called when the first bytes arrive. received is true from then on.
 	onFirstRead       func()
 	received          bool
@@ -134,6 +141,7 @@ func (p *pump) run() (readErr, writeErr error) {
 			}
 		}
 		sent = 0
+		p.copied += n
 		err := p.to.raw.Write(write)
 		p.d.buffers.Put(buffer)
 		buffer = nil

@@ -56,6 +56,17 @@ func (s *sock) isClosed() bool {
 	return err != nil || failed != nil || state&0xff == unix.BPF_TCP_CLOSE
 }
 
+// undelivered returns the number of written bytes that the peer has not acknowledged, or 0 if it never will.
+func (s *sock) undelivered() (bytes int) {
+	s.raw.Control(func(fd uintptr) {
+		bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // This fails only for a listener.
+	})
+	if bytes > 0 && s.isClosed() {
+		return 0
+	}
+	return bytes
+}
+
 func dialTCP(to netip.AddrPort, timeout time.Duration) (*sock, error) {
 	family := unix.AF_INET
 	if !to.Addr().Is4() {

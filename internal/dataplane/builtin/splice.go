@@ -120,16 +120,19 @@ func (p *pump) splice() (readErr, writeErr error) {
 		}
 		p.touch()
 		shortRead := n < bufferSize
+		p.piped.Add(n)
 		for n > 0 {
 			err := p.to.raw.Write(out)
 			if err == nil {
 				err = failed
 			}
 			if err != nil {
+				p.piped.Add(-n)
 				p.d.pipes.close(q) // The pipe still holds data, so it cannot be reused.
 				return nil, err
 			}
 			n -= m
+			p.piped.Add(-m)
 			p.bytes.add(int(m))
 			p.touch()
 		}

@@ -8,6 +8,7 @@ package fairshare
 import (
 	"container/heap"
 	"container/list"
+	"net"
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -16,11 +17,21 @@ import (
 // LightClient is the number of connections or flows up to which a client is not singled out.
 const LightClient = 16
 
+// StandsOut reports whether a client that holds part of a total is more than one of a crowd.
+func StandsOut(held, total int) bool {
+	const crowdSize = 256
+	return held > max(LightClient, total/crowdSize)
+}
+
+// ClientMask6 returns the mask of the addresses that count as one IPv6 client.
+func ClientMask6() []byte { return net.CIDRMask(clientBits6, 8*net.IPv6len) }
+
+const clientBits6 = 64
+
 // Client returns the addresses that count as one client. An IPv6 host can use all of its /64.
 func Client(address netip.Addr) netip.Prefix {
-	const ipv6Bits = 64
 	address = address.Unmap()
-	return netip.PrefixFrom(address, min(address.BitLen(), ipv6Bits)).Masked()
+	return netip.PrefixFrom(address, min(address.BitLen(), clientBits6)).Masked()
 }
 
 // Tracker holds items of type T. All its paths must have the same length, except where a method takes a
@@ -115,6 +126,20 @@ func (l *Tracker[K, T]) Payer(depth int, path ...K) Entries[K, T] {
 	return Entries[K, T]{}
 }
 
+// Items returns all items, in no particular order.
+func (l *Tracker[K, T]) Items() []T { return l.root.appendItems(nil) }
+
+// Shed removes the newest entries of the heaviest holders until the rest fits into capacity, and returns
+// their items.
+func (l *Tracker[K, T]) Shed(capacity int) (items []T) {
+	for l.Held() > max(capacity, 0) {
+		e := l.Heaviest().Newest()
+		e.Remove()
+		items = append(items, e.Item)
+	}
+	return items
+}
+
 func (l *Tracker[K, T]) find(path []K) *holder[K, T] {
 	h := &l.root
 	for _, key := range path {
@@ -183,6 +208,16 @@ func (e *Entry[K, T]) Remove() {
 }
 
 func (h *holder[K, T]) isEmpty() bool { return h.entries.Len() == 0 && len(h.children) == 0 }
+
+func (h *holder[K, T]) appendItems(items []T) []T {
+	for e := h.entries.Front(); e != nil; e = e.Next() {
+		items = append(items, e.Value.(*Entry[K, T]).Item)
+	}
+	for _, child := range h.ranking {
+		items = child.appendItems(items)
+	}
+	return items
+}
 
 // child creates the child if necessary.
 func (h *holder[K, T]) child(key K) *holder[K, T] {

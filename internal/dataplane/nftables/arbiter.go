@@ -3,7 +3,6 @@ package nftables
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -229,6 +228,5 @@ func (f *family) client() nft.Field {
 	if f.Is4() {
 		return f.Source()
 	}
-	bits := fairshare.Client(netip.IPv6Unspecified()).Bits()
-	return f.Source().Masked(net.CIDRMask(bits, 8*net.IPv6len)...)
+	return f.Source().Masked(fairshare.ClientMask6()...)
 }

@@ -7,10 +7,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// A client stands out from the crowd if it has more than fairshare.LightClient entries, and more than one
-// in crowdSize of those of its load balancer.
-const crowdSize = 256
-
 // user is a client of a load balancer. Each protocol counts separately, because anyone can forge the source of
 // a datagram, which must not cost that client its TCP connections.
 type user struct {
@@ -72,7 +68,7 @@ func (h holdings) heaviest() (clients map[user]bool, crowded map[party]bool) {
 
 	standsOut := func(u user) bool {
 		p := partyOf(u)
-		return p.client.IsValid() || h[u] > max(fairshare.LightClient, totals[p]/crowdSize)
+		return p.client.IsValid() || fairshare.StandsOut(h[u], totals[p])
 	}
 	heldByFew := map[party]int{}
 	for u, held := range h {

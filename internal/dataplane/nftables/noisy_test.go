@@ -142,7 +142,9 @@ func TestNoisyNeighbor(t *testing.T) {
 	t.Run("ForgedDatagramsWithoutAnswer", func(t *testing.T) {
 		w := newNoisyEnv(t, quota)
 		w.expectFlowsServed(quietClient, noisyVIP)
-		answered := func() int { return strings.Count(w.run(w.host, "conntrack", "-L", "-p", "udp", "-u", "SEEN_REPLY"), "mark=") }
+		answered := func() int {
+			return strings.Count(w.run(w.host, "conntrack", "-L", "-p", "udp", "-u", "SEEN_REPLY"), "mark=")
+		}
 		before := answered()
 		w.run(w.targets, "nft", "table ip mute { chain output { type filter hook output priority 0; meta l4proto udp drop; }; }")
 		w.sendFlows(noisyVIP, quota, func(int) string { return quietClient })

@@ -24,7 +24,7 @@ const (
 
 	limitMessage    = "refuses new connections because this cluster's load balancers have reached their shared connection limit"
 	shortageMessage = "refuses or closes connections of this load balancer, or of its heaviest clients, because they hold the " +
-		"largest part of this cluster's connection limit or of the source ports toward a target"
+		"largest part of this cluster's connection limit, of the source ports toward a target, or of the kernel's buffers"
 	bufferMessage = "resets connections of this route, because its slow clients or backends hold the largest part of " +
 		"Envoy's memory or of this cluster's concurrent requests"
 	slowedMessage = "failures take longer to detect because your load balancers together exceed their quota of " +

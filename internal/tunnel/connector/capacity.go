@@ -4,14 +4,9 @@ import (
 	"cmp"
 	"log/slog"
 	"maps"
-	runtimemetrics "runtime/metrics"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 
 	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
@@ -162,35 +157,9 @@ func (t *connectionTable) overBudget(budget int, measure func(*relay) int) (lose
 		memory.Add(s.relay, s.bytes, s.relay.destination.holder.path()...)
 	}
 
-	for memory.Held() > budget {
-		largest := memory.Heaviest().Newest()
-		largest.Remove()
-		t.shortages.record(socketMemory, largest.Item.destination)
-		losers = append(losers, largest.Item)
+	losers = memory.Shed(budget)
+	for _, r := range losers {
+		t.shortages.record(socketMemory, r.destination)
 	}
 	return losers
-}
-
-// socketBudget returns the bytes that sockets may hold, given the container's limit and the memory of the Go
-// runtime. The garbage collector aims for four fifths of the limit, so the lower bound fits beside a full heap.
-func socketBudget(limit, runtime int64) int { return int(max(limit/5*4-runtime, limit/8)) }
-
-// runtimeMemory returns the bytes that count toward GOMEMLIMIT.
-func runtimeMemory() int64 {
-	samples := []runtimemetrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	runtimemetrics.Read(samples)
-	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
-}
-
-// kernelMemory returns the bytes that cgroup v2 charges for a socket's buffers, or 0 if it is closed.
-func kernelMemory(socket syscall.RawConn) int {
-	var info [unix.SK_MEMINFO_VARS]uint32
-	size := uint32(unsafe.Sizeof(info))
-	_ = socket.Control(func(fd uintptr) {
-		_, _, _ = unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_MEMINFO,
-			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
-	})
-	// The reserve is negative for a moment if the kernel has overdrawn it.
-	reserve := max(int32(info[unix.SK_MEMINFO_FWD_ALLOC]), 0)
-	return int(info[unix.SK_MEMINFO_RMEM_ALLOC]) + int(info[unix.SK_MEMINFO_WMEM_QUEUED]) + int(reserve)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 )
 
@@ -62,7 +63,7 @@ func TestSocketMemoryIsTakenFromLargestSocketsOfHeaviestService(t *testing.T) {
 
 func TestSocketsFitBesideTheHeap(t *testing.T) {
 	for _, runtime := range []int64{0, defaultMemory / 2, defaultMemory / 5 * 4} {
-		if budget := int64(socketBudget(defaultMemory, runtime)); budget+runtime >= defaultMemory || budget < 64<<20 {
+		if budget := int64(socketmem.Budget(defaultMemory, runtime)); budget+runtime >= defaultMemory || budget < 64<<20 {
 			t.Errorf("sockets get %d bytes beside %d", budget, runtime)
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
@@ -177,7 +178,7 @@ func (c *Connector) Run(ctx context.Context) error {
 		case <-c.device.Handshakes:
 		case now := <-ticker.C:
 			c.udp.expire(now)
-			c.tcp.limitSocketMemory(socketBudget(c.memoryLimit, runtimeMemory()))
+			c.tcp.limitSocketMemory(socketmem.Budget(c.memoryLimit, socketmem.RuntimeMemory()))
 		}
 		if err := c.maintain(ctx); err != nil {
 			return fmt.Errorf("configuring WireGuard: %w", err)

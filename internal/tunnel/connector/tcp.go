@@ -18,6 +18,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -221,7 +222,7 @@ func (f *tcpForwarder) connectTarget(r *relay, target netip.AddrPort) bool {
 
 // limitSocketMemory aborts connections until the kernel's buffers fit into budget bytes.
 func (f *tcpForwarder) limitSocketMemory(budget int) {
-	for _, r := range f.established.overBudget(budget, func(r *relay) int { return kernelMemory(r.socket) }) {
+	for _, r := range f.established.overBudget(budget, func(r *relay) int { return socketmem.Of(r.socket) }) {
 		r.abort()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
@@ -32,21 +33,12 @@ type cgroupMemory struct{ anonymous, sockets int64 }
 
 // memoryStatPath returns the file with the memory of this process's cgroup, or "" without cgroup v2.
 func memoryStatPath() string {
-	text, _ := os.ReadFile("/proc/self/cgroup") // The kernel may have no cgroups.
-	for line := range strings.Lines(string(text)) {
-		group, isUnified := strings.CutPrefix(strings.TrimSpace(line), "0::")
-		if !isUnified {
-			continue
-		}
-		// The root cgroup lacks this file, as does one without a memory controller.
-		dir := filepath.Join("/sys/fs/cgroup", group)
-		limit, err := os.ReadFile(filepath.Join(dir, "memory.max"))
-		// A cgroup without a limit can hold any other programs.
-		if err == nil && strings.TrimSpace(string(limit)) != "max" {
-			return filepath.Join(dir, "memory.stat")
-		}
+	dir, limit := socketmem.Cgroup()
+	// A cgroup without a limit can hold any other programs.
+	if limit == 0 {
+		return ""
 	}
-	return ""
+	return filepath.Join(dir, "memory.stat")
 }
 
 func parseMemoryStat(text string) (m cgroupMemory) {
