@@ -315,7 +315,7 @@ func (d *Dataplane) openWithinLimit(l *listener, id lb.TenantID) error {
 	if !d.limiter.acquire(id, listenerCost()) {
 		return unix.EMFILE
 	}
-	if err := d.open(l); err != nil {
+	if err := d.open(l, id); err != nil {
 		d.limiter.release(id, listenerCost())
 		return err
 	}

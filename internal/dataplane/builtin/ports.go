@@ -17,13 +17,13 @@ func (d *Dataplane) publicSocket(l *listener) lb.Socket {
 }
 
 // open reserves a port for the listener, and starts accepting clients there.
-func (d *Dataplane) open(l *listener) error {
+func (d *Dataplane) open(l *listener, tenant lb.TenantID) error {
 	var drainingPort uint16
 	if u := d.drainingUDP[l.socket]; u != nil && !u.isClosed() {
 		drainingPort = u.port()
 	}
 	public := d.publicSocket(l)
-	address, err := d.opts.Ports.Reserve(public, drainingPort)
+	address, err := d.opts.Ports.Reserve(tenant, public, drainingPort)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (d *Dataplane) reservePort(id lb.FrontendID) error {
 		return nil
 	}
 	public := d.publicSocket(id)
-	at, err := d.o.Ports.Reserve(public, d.formerPort(id))
+	at, err := d.o.Ports.Reserve(id.Tenant, public, d.formerPort(id))
 	if err != nil {
 		return err
 	}

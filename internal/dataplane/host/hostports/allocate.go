@@ -12,7 +12,7 @@ import (
 )
 
 // choosePort returns the private port for a new reservation.
-func (t *Table) choosePort(public lb.Socket, preferred uint16) (uint16, error) {
+func (t *Table) choosePort(tenant lb.TenantID, public lb.Socket, preferred uint16) (uint16, error) {
 	existing, exists := t.redirects[public]
 	switch {
 	case existing.inherited:
@@ -27,8 +27,13 @@ func (t *Table) choosePort(public lb.Socket, preferred uint16) (uint16, error) {
 	if preferred != 0 && !t.reserved[withPort(public, preferred)] {
 		return preferred, nil
 	}
+	if err := t.shares.check(tenant, public, t.o.portCount()); err != nil {
+		return 0, err
+	}
 	return t.freePort(public)
 }
+
+func (o Options) portCount() int { return int(o.LastPort) - int(o.FirstPort) + 1 }
 
 // checkNoDaemonIsHidden returns an error if a redirect would take the clients of a daemon. They use the
 // addresses of the host's network interfaces.
@@ -54,8 +59,7 @@ func (t *Table) checkNoDaemonIsHidden(public lb.Socket) error {
 // freePort returns a private port that has no socket. A port whose connections are still draining is
 // not free, so they cannot pass to another load balancer.
 func (t *Table) freePort(public lb.Socket) (uint16, error) {
-	first := int(t.o.FirstPort)
-	count := int(t.o.LastPort) - first + 1
+	first, count := int(t.o.FirstPort), t.o.portCount()
 	for i := range count {
 		// Starting at the public port usually finds a free one at once.
 		private := withPort(public, uint16(first+(int(public.Port)+i)%count))

@@ -31,7 +31,7 @@ func TestListenerCannotTakePortsOfAnother(t *testing.T) {
 		"the private port as public port": {public: private},
 		"a former private port":           {public: 80, preferred: private},
 	} {
-		if port, err := table.choosePort(withPort(owner, c.public), c.preferred); err == nil {
+		if port, err := table.choosePort("shop", withPort(owner, c.public), c.preferred); err == nil {
 			t.Errorf("%s: got the private port %d, want an error", name, port)
 		}
 	}

@@ -41,7 +41,7 @@ func serveAndExit(address netip.Addr) error {
 	dns := lb.Socket{Address: address, Protocol: lb.UDP, Port: 53}
 	held := lb.Socket{Address: address, Protocol: lb.TCP, Port: 443}
 	for _, public := range []lb.Socket{web, dns, held} {
-		if _, err := table.Reserve(public, 0); err != nil {
+		if _, err := table.Reserve("shop", public, 0); err != nil {
 			return err
 		}
 		table.SetExternal(public, []lb.Socket{{Address: address.Next(), Protocol: public.Protocol, Port: 30000 + public.Port}})

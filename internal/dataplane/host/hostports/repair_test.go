@@ -43,7 +43,7 @@ func (h *testHost) startProcess() {
 	h.t.Cleanup(h.table.Close)
 	h.do(func() error { return h.table.AddAddress(hostaddr.HTTPOwner(), h.public.Address) })
 	h.do(func() error {
-		_, err := h.table.Reserve(h.public, 0)
+		_, err := h.table.Reserve("shop", h.public, 0)
 		return errors.Join(err, h.table.Sync())
 	})
 }
@@ -143,7 +143,7 @@ func TestRepairKeepsIntactTable(t *testing.T) {
 	other := lb.Socket{Address: netip.MustParseAddr("2001:db8::1"), Protocol: lb.UDP, Port: 53}
 	h.do(func() error { return h.table.AddAddress(hostaddr.HTTPOwner(), other.Address) })
 	h.do(func() error {
-		_, err := h.table.Reserve(other, 0)
+		_, err := h.table.Reserve("shop", other, 0)
 		return err
 	})
 	h.table.Release(h.public)

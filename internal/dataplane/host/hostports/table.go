@@ -55,6 +55,7 @@ type Table struct {
 	// redirects is indexed by public socket, and reserved by private socket.
 	redirects map[lb.Socket]redirect
 	reserved  map[lb.Socket]bool
+	shares    shares
 	closed    map[netip.Addr]bool
 	// held holds the public sockets whose new clients wait for a listener. They have no redirect.
 	held map[lb.Socket]bool
@@ -70,6 +71,8 @@ type Table struct {
 
 type redirect struct {
 	port uint16
+	// tenant is empty while the redirect is inherited.
+	tenant lb.TenantID
 	// inherited is true until a listener of this process reserves a redirect of the previous one.
 	inherited bool
 }
@@ -138,7 +141,7 @@ func (t *Table) Close() {
 //
 // The errors wrap those of bind(2). EADDRINUSE means that another listener has reserved the public
 // socket, or that a daemon uses it on an address of the host's network interfaces.
-func (t *Table) Reserve(public lb.Socket, preferred uint16) (netip.AddrPort, error) {
+func (t *Table) Reserve(tenant lb.TenantID, public lb.Socket, preferred uint16) (netip.AddrPort, error) {
 	if !t.manages(public.Address) {
 		return netip.AddrPortFrom(public.Address, public.Port), nil
 	}
@@ -150,13 +153,16 @@ func (t *Table) Reserve(public lb.Socket, preferred uint16) (netip.AddrPort, err
 	if t.state == unprivileged {
 		return netip.AddrPortFrom(public.Address, public.Port), nil
 	}
+	return t.reserve(tenant, public, preferred)
+}
 
-	port, err := t.choosePort(public, preferred)
+func (t *Table) reserve(tenant lb.TenantID, public lb.Socket, preferred uint16) (netip.AddrPort, error) {
+	port, err := t.choosePort(tenant, public, preferred)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	t.endHold(public)
-	t.setRedirect(public, port)
+	t.assign(tenant, public, port)
 	return netip.AddrPortFrom(public.Address, port), nil
 }
 
@@ -202,7 +208,7 @@ func (t *Table) Move(public lb.Socket) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	t.setRedirect(public, port)
+	t.assign(t.redirects[public].tenant, public, port)
 	return netip.AddrPortFrom(public.Address, port), nil
 }
 
@@ -344,6 +350,13 @@ func (t *Table) Sync() error {
 
 func (t *Table) manages(a netip.Addr) bool { return t != nil && !a.IsLoopback() }
 
+// assign redirects a public socket, and counts the private port toward a tenant's share.
+func (t *Table) assign(tenant lb.TenantID, public lb.Socket, port uint16) {
+	t.setRedirect(public, port)
+	t.redirects[public] = redirect{port: port, tenant: tenant}
+	t.shares.charge(tenant, withPort(public, port))
+}
+
 // setRedirect sets the private port of a public socket. Port 0 removes the redirect.
 func (t *Table) setRedirect(public lb.Socket, port uint16) {
 	old := t.redirects[public].port
@@ -351,6 +364,7 @@ func (t *Table) setRedirect(public lb.Socket, port uint16) {
 		t.changedPorts[public] = old
 	}
 
+	t.shares.release(withPort(public, old))
 	delete(t.reserved, withPort(public, old))
 	delete(t.redirects, public)
 	if port != 0 {
@@ -546,6 +560,8 @@ func (t *Table) RepairError() error {
 func (t *Table) repair() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.shares.forgetUnused()
+
 	err := t.restoreTable()
 	if err == nil { // Without the table, an address would expose the host.
 		err = t.restoreAddresses()

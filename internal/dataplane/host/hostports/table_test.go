@@ -26,6 +26,8 @@ func TestFullRangeSurvivesRestart(t *testing.T) {
 	private := map[uint16]netip.AddrPort{}
 
 	// run acts as one proxy process. The Table uses the network namespace of the calling thread.
+	// One tenant could not fill the range.
+	tenant := func(port uint16) lb.TenantID { return lb.TenantID(fmt.Sprint("tenant", port)) }
 	run := func(process func(*hostports.Table) error) {
 		t.Helper()
 		err := host.Do(func() error {
@@ -44,13 +46,13 @@ func TestFullRangeSurvivesRestart(t *testing.T) {
 			return err
 		}
 		for port := uint16(1); port <= count; port++ {
-			private[port], err = table.Reserve(public(port), 0)
+			private[port], err = table.Reserve(tenant(port), public(port), 0)
 			if err != nil {
 				return err
 			}
 		}
 
-		_, err = table.Reserve(public(count+1), 0)
+		_, err = table.Reserve(tenant(count+1), public(count+1), 0)
 		if err == nil || !strings.Contains(err.Error(), "--private-ports") {
 			return fmt.Errorf("got error %v for a full range, want one that names the flag", err)
 		}
@@ -59,14 +61,14 @@ func TestFullRangeSurvivesRestart(t *testing.T) {
 
 	run(func(table *hostports.Table) error {
 		for port := uint16(2); port <= count; port++ {
-			got, err := table.Reserve(public(port), 0)
+			got, err := table.Reserve(tenant(port), public(port), 0)
 			if got != private[port] {
 				return fmt.Errorf("port %d: got %s and error %v after a restart, want %s", port, got, err, private[port])
 			}
 		}
 
 		table.ReleaseInherited()
-		got, err := table.Reserve(public(count+2), 0)
+		got, err := table.Reserve(tenant(count+2), public(count+2), 0)
 		if got != private[1] {
 			return fmt.Errorf("got %s and error %v, want the released port %s", got, err, private[1])
 		}

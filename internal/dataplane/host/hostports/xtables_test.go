@@ -72,7 +72,7 @@ func TestRedirectNeverReachesWildcardSocket(t *testing.T) {
 
 func (h *testHost) expectOnlyListenerAnswers(network string, public lb.Socket) {
 	h.do(func() error {
-		private, err := h.table.Reserve(public, 0)
+		private, err := h.table.Reserve("shop", public, 0)
 		if err := errors.Join(err, h.table.Sync()); err != nil {
 			return err
 		}
