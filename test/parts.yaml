@@ -96,8 +96,8 @@ long:
 - name: dataplane
   about: Clients and Services that use up connections, source ports and kernel memory
   needs: [nft, conntrack, ip]
-  packages: [internal/dataplane/builtin, internal/dataplane/nftables]
-  covers: [internal/dataplane/builtin, internal/dataplane/nftables, internal/dataplane/fairshare,
+  packages: [internal/dataplane/builtin, internal/dataplane/direct, internal/dataplane/nftables]
+  covers: [internal/dataplane/builtin, internal/dataplane/direct, internal/dataplane/nftables, internal/dataplane/fairshare,
     internal/dataplane/socketmem]
 - name: http
   about: HTTP timeouts

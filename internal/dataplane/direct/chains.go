@@ -109,13 +109,14 @@ func (l *layout) errorChain(f *family) nft.Chain {
 }
 
 // fragmentChain passes a later fragment to the node that got the first one. Sending resets the TTL, so a
-// fragment that a node sends back would otherwise loop forever.
+// fragment that a node sends back would otherwise loop forever. Later fragments do not renew the entry, because
+// no tenant's limit applies to them.
 func (l *layout) fragmentChain(f *family) nft.Chain {
-	return f.newChain(f.chain("fragment"),
+	rules := []nft.Rule{
 		nft.Join(f.TTL().Is(netfilter.TTLForwarded), acceptUnmarked()),
 		nft.Join(f.wasForwarded(), nft.Drop()),
-		nft.Goto(f.chain("send")),
-	)
+	}
+	return f.newChain(f.chain("fragment"), append(rules, l.deliverRules(f)...)...)
 }
 
 // selectRules replace a profile's mark with the node of the client's slot. The slot is empty only while a
@@ -128,14 +129,19 @@ func (l *layout) selectRules(fields flowFields) []nft.Rule {
 	)
 }
 
-// sendChain delivers a packet to the node in its mark.
+// sendChain delivers a packet, and records its node for the later fragments.
 func (l *layout) sendChain(f *family) nft.Chain {
-	return f.newChain(f.chain("send"),
-		nft.Join(f.hasMoreFragments(), f.fragments.Record(f.datagram())),
+	rules := []nft.Rule{nft.Join(f.hasMoreFragments(), f.fragments.Record(f.datagram()))}
+	return f.newChain(f.chain("send"), append(rules, l.deliverRules(f)...)...)
+}
+
+// deliverRules pass a packet to the node in its mark.
+func (l *layout) deliverRules(f *family) []nft.Rule {
+	return []nft.Rule{
 		nft.Join(hasMarkBit(markLocal), acceptUnmarked()),
 		nft.Join(f.SetTTL(netfilter.TTLForwarded+1), f.forward(l.devices)),
 		nft.Drop(),
-	)
+	}
 }
 
 // cacheChains returns the chains that choose the node for the packets of one flow cache.
@@ -152,8 +158,23 @@ func (l *layout) cacheChains(c *cache) []nft.Chain {
 		l.closeChain(c),
 		f.newChain(c.name("find"), l.findRules(c, f.ownFlow())...),
 		f.newChain(c.name("find_quoted"), l.findRules(c, f.quotedFlow())...),
-		f.newChain(c.name("error"), nft.Jump(c.name("find_quoted")), nft.Goto(f.chain("send"))),
+		f.newChain(c.name("error"), c.admitFragmentRule(), nft.Jump(c.name("find_quoted")), nft.Goto(f.chain("send"))),
+		l.firstFragmentChain(c),
 	}
+}
+
+func (c *cache) admitFragmentRule() nft.Rule {
+	return nft.Join(c.family.hasMoreFragments(), nft.Jump(c.name("first_fragment")))
+}
+
+// firstFragmentChain drops a fragmented datagram that exceeds the tenant's part of family.fragments.
+func (l *layout) firstFragmentChain(c *cache) nft.Chain {
+	f := c.family
+	return f.newChain(c.name("first_fragment"),
+		nft.Join(c.datagrams.Record(f.datagram()), nft.Return()),
+		nft.Join(f.fragmentRates.WithinRate(f.client(), lightFragmentRate), nft.WithinRate(reserveFragmentRate), nft.Return()),
+		nft.Drop(),
+	)
 }
 
 // packetChain is the first chain of a cache. Most packets belong to an open flow and leave it early.
@@ -161,6 +182,7 @@ func (l *layout) packetChain(c *cache) nft.Chain {
 	f, key := c.family, c.family.ownFlow().key()
 	send := nft.Goto(f.chain("send"))
 	return f.newChain(c.name("packet"),
+		c.admitFragmentRule(),
 		nft.Join(nft.IsUDP(), nft.Goto(c.name("datagram"))),
 		nft.Join(isSYN(), nft.Goto(c.name("syn"))),
 		nft.Join(nft.HasTCPFlag(nft.FIN|nft.RST), nft.Goto(c.name("close"))),
@@ -234,8 +256,14 @@ func (l *layout) rememberChain(c *cache) nft.Chain {
 		nft.Join(nft.PacketMark().Is(markRefuse.bytes()...), send),
 		// The packet may be the last one of a connection whose FIN was not recorded.
 		nft.Join(nft.IsTCP(), f.ownFlow().address.In(f.saturated), nft.Count(c.name(counterUncached)), send),
+		c.skipHeavyClientRule(),
 		nft.Goto(c.name("renew")),
 	)
+}
+
+// skipHeavyClientRule sends the packet of a heavy client without caching its flow.
+func (c *cache) skipHeavyClientRule() nft.Rule {
+	return nft.Join(c.family.client().In(c.heavy), nft.Count(c.name(counterUncached)), nft.Goto(c.family.chain("send")))
 }
 
 // renewChain creates or renews the entry of an open flow.
@@ -259,6 +287,7 @@ func (l *layout) closeChain(c *cache) nft.Chain {
 		c.flows.Forget(key),
 		// A client also resets a handshake that it did not expect, which shows that replies reach it.
 		l.handshakes.For(f.IP).Abort(),
+		c.skipHeavyClientRule(),
 		nft.Join(nft.HasTCPFlag(nft.RST), c.closing.RecordFor(key, resetTimeout), send),
 		nft.Join(c.closing.Record(key), send),
 		f.saturated.Record(f.ownFlow().address),

@@ -13,7 +13,8 @@
 // open connections of those slots in place:
 //
 //   - Each proxy caches the node of every flow. A SYN normally creates no entry, so a SYN flood costs no
-//     memory. If the cache is full, flows rely on the hash alone.
+//     memory. If the cache is full, flows rely on the hash alone. So do the new flows of a client that
+//     has filled most of it.
 //   - For a few seconds, the new node of a slot is only pending. It gets the SYNs, which are cached as an
 //     exception. A handshake that began before the change therefore still ends at the previous node.
 //

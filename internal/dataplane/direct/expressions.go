@@ -1,6 +1,7 @@
 package direct
 
 import (
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 )
@@ -93,6 +94,14 @@ func (f *family) hasMoreFragments() nft.Rule {
 		return nft.NetworkHeader(6, 2).HasAny(0x20, 0)
 	}
 	return nft.FragmentHeader(3, 1).HasAny(1)
+}
+
+// client loads the address of fairshare.Client.
+func (f *family) client() nft.Field {
+	if f.Is4() {
+		return f.Source()
+	}
+	return f.Source().Masked(fairshare.ClientMask6()...)
 }
 
 // datagram is the key that the fragments of a datagram share.

@@ -214,6 +214,7 @@ func (f *Forwarder) markAllDirty(now time.Time) {
 		c.installed = false
 		c.uncached, c.limited = 0, 0
 		c.learnedEntries = nil
+		c.heavyClients = nil
 		c.scanBy(now)
 		d.caches[c] = struct{}{}
 		for _, g := range c.groups {
@@ -270,7 +271,7 @@ func (l *layout) addCache(t *transaction, c *cache) {
 	for _, counter := range []string{counterLimited, counterUncached} {
 		l.AddObject(&t.Batch, c.name(counter), nft.ObjectCounter, nil)
 	}
-	for _, s := range c.sets() {
+	for _, s := range c.allSets() {
 		l.AddSet(&t.Batch, s)
 	}
 	l.AddChains(&t.Batch, l.cacheChains(c)...)
@@ -288,7 +289,7 @@ func (l *layout) unlinkCache(t *transaction, c *cache) {
 func (l *layout) deleteCache(t *transaction, c *cache) {
 	c.installed = false
 	l.DeleteChains(&t.Batch, l.cacheChains(c)...)
-	for _, s := range c.sets() {
+	for _, s := range c.allSets() {
 		l.DeleteSet(&t.Batch, s)
 	}
 	for _, counter := range []string{counterLimited, counterUncached} {

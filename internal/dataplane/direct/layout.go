@@ -29,6 +29,12 @@ const (
 	resetTimeout = time.Second
 
 	fragmentTimeout = 2 * time.Second
+	// maxDatagrams is the size of family.fragments. It holds the shares of more than 40 tenants.
+	maxDatagrams = 1 << 22
+	// While a tenant's set of datagrams is full, each client can still send lightFragmentRate fragmented datagrams
+	// per second, and all together reserveFragmentRate.
+	lightFragmentRate, reserveFragmentRate = 100, 5000
+
 	// saturationTimeout is how long no new flow is cached after a closing flow could not be recorded.
 	saturationTimeout = 2 * time.Second
 )
@@ -85,6 +91,8 @@ type family struct {
 	nodes *nft.Set
 	// fragments maps a datagram to the node that got its first fragment.
 	fragments *nft.Set
+	// fragmentRates holds the rate limits for lightFragmentRate.
+	fragmentRates *nft.Set
 	// saturated holds the addresses for which a closing flow has just been lost because its set was full.
 	saturated *nft.Set
 }
@@ -149,18 +157,28 @@ func (l *layout) addFamily(ip nft.IP) *family {
 		Interval: []uint32{4, f.AddressLen},
 	})
 	f.nodes = l.add(byMark("nodes"+f.Suffix, f.AddressType, f.AddressLen, nft.NetworkOrder))
-	f.saturated = l.add(&nft.Set{
-		Name:     "saturated" + f.Suffix,
-		KeyType:  f.AddressType,
-		KeyLen:   f.AddressLen,
-		Timeout:  saturationTimeout,
-		Userdata: nft.ByteOrders(nft.NetworkOrder, nft.OrderOfFields),
-	})
+	f.saturated = l.add(f.addressSet("saturated"+f.Suffix, saturationTimeout))
 
-	f.fragments = l.add(toMark("fragments"+f.Suffix, nft.Concat(f.AddressType, f.AddressType, nft.TypeMark), 2*f.AddressLen+4))
+	f.fragments = l.add(toMark("fragments"+f.Suffix, f.datagramType(), f.datagramLen()))
 	f.fragments.Timeout = fragmentTimeout
+	f.fragments.Size = maxDatagrams
+	f.fragmentRates = l.add(f.addressSet("fragment_rates"+f.Suffix, fragmentTimeout))
 	return &f
 }
+
+// addressSet describes a set of addresses. They do not expire if timeout is 0.
+func (f *family) addressSet(name string, timeout time.Duration) *nft.Set {
+	return &nft.Set{
+		Name:     name,
+		KeyType:  f.AddressType,
+		KeyLen:   f.AddressLen,
+		Timeout:  timeout,
+		Userdata: nft.ByteOrders(nft.NetworkOrder, nft.OrderOfFields),
+	}
+}
+
+func (f *family) datagramType() uint32 { return nft.Concat(f.AddressType, f.AddressType, nft.TypeMark) }
+func (f *family) datagramLen() uint32  { return 2*f.AddressLen + 4 }
 
 func (l *layout) add(s *nft.Set) *nft.Set {
 	l.sets = append(l.sets, s)

@@ -37,7 +37,12 @@ type cache struct {
 	// flows maps the open flows to their nodes. closing holds the connections whose client has sent a FIN or
 	// a reset, and learned holds the displaced flows of other proxies.
 	flows, closing, learned *nft.Set
-	installed               bool
+	// datagrams holds the tenant's keys in family.fragments, which limits their number.
+	datagrams *nft.Set
+	// heavy holds the clients whose new flows are not cached, and heavyClients mirrors it.
+	heavy        *nft.Set
+	heavyClients map[netip.Prefix]bool
+	installed    bool
 
 	profiles   map[profileKey]*profile
 	profileIDs idPool
@@ -90,6 +95,10 @@ func (c *cache) setLimits(limits lb.Limits) {
 	c.flows = describe(setFlows, size, tcpTimeout)
 	c.closing = describe(setClosing, closingFactor*size, finTimeout)
 	c.learned = describe(setLearned, size, tcpTimeout)
+
+	f := c.family
+	c.datagrams = &nft.Set{Name: c.name("datagrams"), KeyType: f.datagramType(), KeyLen: f.datagramLen(), Timeout: fragmentTimeout}
+	c.heavy = f.addressSet(c.name("heavy"), 0)
 }
 
 // Names of the sets of a cache. The next process reads them.
@@ -99,8 +108,10 @@ const (
 	setLearned = "learned"
 )
 
-// sets returns the cache's sets in the order in which the rules search them.
+// sets returns the cache's sets of flows in the order in which the rules search them.
 func (c *cache) sets() []*nft.Set { return []*nft.Set{c.flows, c.closing, c.learned} }
+
+func (c *cache) allSets() []*nft.Set { return append(c.sets(), c.datagrams, c.heavy) }
 
 func (c *cache) hasDisplacedFlows() bool { return len(c.displaced[0])+len(c.displaced[1]) > 0 }
 

@@ -91,6 +91,7 @@ func (f *Forwarder) readCounters(now time.Time) {
 		if uncached > c.uncached {
 			c.overflowedAt = now
 			c.completeAt = now.Add(tcpTimeout)
+			c.scanBy(now)
 		}
 		c.limited, c.uncached = limited, uncached
 	}

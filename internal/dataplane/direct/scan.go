@@ -146,10 +146,15 @@ func (f *Forwarder) scan(c *cache, began time.Time) {
 		return
 	}
 	ended := f.evaluate(c, entries, began)
+	excess, err := f.shareCache(c, entries, began)
+	if err != nil {
+		f.o.Logger.Warn("failed to limit the cached flows of heavy clients", "tenant", c.tenant, "err", err)
+	}
 	f.syncInBackground(time.Now())
 	f.mu.Unlock()
 
 	f.deleteEntries(ended)
+	f.deleteEntries(excess)
 }
 
 // evaluate updates the cache's drains and displaced flows, schedules its next scan, and returns the entries

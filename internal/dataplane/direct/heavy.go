@@ -1,0 +1,102 @@
+package direct
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+)
+
+// clientsOverShare applies the 80% rule to the clients in a set of the given size. It returns the heavy ones,
+// each with the number of entries that it must give up. A client that was heavy stays so until it is clearly
+// below its share, because it could fill the set again before the next scan.
+func clientsOverShare(held map[netip.Prefix]int, size int, wasHeavy map[netip.Prefix]bool) map[netip.Prefix]int {
+	var total int
+	for _, n := range held {
+		total += n
+	}
+
+	excesses := map[netip.Prefix]int{}
+	for client, n := range held {
+		share := dataplane.TenantShare(size, total-n)
+		if fairshare.StandsOut(n, size) && (n > share || wasHeavy[client] && n >= share-share/10) {
+			excesses[client] = max(n-share, 0)
+		}
+	}
+	return excesses
+}
+
+// shareCache keeps a few clients from filling a cache. It stops the caching of their new flows, and returns
+// the entries to delete. Those flows continue, because their slots have the same node.
+func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess []entry, err error) {
+	// An overflow also tells the drains that the cache lacks flows.
+	if len(c.heavyClients) == 0 && now.Sub(c.overflowedAt) > idleScanInterval {
+		return nil, nil
+	}
+
+	heavy := map[netip.Prefix]bool{}
+	for _, set := range []*nft.Set{c.flows, c.closing} {
+		inSet := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.set != set })
+		held := map[netip.Prefix]int{}
+		for _, e := range inSet {
+			held[e.client()]++
+		}
+
+		debts := clientsOverShare(held, int(set.Size), c.heavyClients)
+		for client := range debts {
+			heavy[client] = true
+		}
+		for _, e := range inSet {
+			if debts[e.client()] > 0 && f.followsSlot(e) {
+				debts[e.client()]--
+				excess = append(excess, e)
+			}
+		}
+	}
+
+	if len(heavy) > 0 {
+		c.scanBy(now.Add(idleScanInterval))
+	}
+	return excess, f.writeHeavyClients(c, heavy)
+}
+
+func (e entry) client() netip.Prefix { return fairshare.Client(e.key.client.Addr()) }
+
+// followsSlot reports whether a flow would reach the same node without its entry.
+func (f *Forwarder) followsSlot(e entry) bool {
+	front := f.frontends[e.key.socket]
+	if front == nil {
+		return false
+	}
+	p := front.profile
+	slot := slotOf(p.key.Hash, e.key.client)
+	return p.slots[slot] == e.node && p.want[slot] == e.node
+}
+
+func (f *Forwarder) writeHeavyClients(c *cache, heavy map[netip.Prefix]bool) error {
+	t := newTransaction()
+	for client := range c.heavyClients {
+		if !heavy[client] {
+			t.delete(c.heavy, nft.Element{Key: client.Addr().AsSlice()})
+		}
+	}
+	for client := range heavy {
+		if !c.heavyClients[client] {
+			t.add(c.heavy, nft.Element{Key: client.Addr().AsSlice()})
+		}
+	}
+	if len(t.adds)+len(t.deletes) == 0 {
+		return nil
+	}
+
+	t.writeElements(f.layout.Table)
+	if err := f.o.Writes.Commit(&t.Batch); err != nil {
+		return fmt.Errorf("writing set %s: %w", c.heavy.Name, err)
+	}
+	c.heavyClients = heavy
+	return nil
+}
