@@ -9,7 +9,7 @@ imagePullSecrets: []
 # AddressPool "public" of the default class "edge". Without them, create your own pools and classes.
 addresses: []
 # How many of these addresses one tenant can hold. 0 means four fifths of the IPv4 addresses, so that the first
-# tenant leaves some for the others.
+# tenant leaves some for the others. In a small pool without IPv4, the IPv6 addresses count.
 addressesPerTenant: 0
 # Names of your own AddressPools, which the class "edge" uses after those of the chart.
 extraAddressPools: []

@@ -124,7 +124,10 @@ func TestChartLeavesAddressesForOtherTenants(t *testing.T) {
 		"addresses={10.0.0.250-10.0.1.2,192.0.2.1}":        "8",
 		"addresses={10.0.0.0/8}":                           "13421773",
 		"addresses={192.0.2.10/32,192.0.2.11/32}":          "",
-		"addresses={fd00::1-fd00::9}":                      "",
+		"addresses={fd00::1-fd00::9}":                      "8",
+		"addresses={fd00::/124,fd01::-fd01::1f,fd02::1}":   "40",
+		"addresses={fd00::/124,fd01::/64}":                 "",
+		"addresses={fd00::1-fd00::1:9}":                    "",
 		"addresses={192.0.2.0/28},addressesPerTenant=100":  "100",
 		"addresses={192.0.2.0/28},addressesPerTenant=null": "13",
 	} {
