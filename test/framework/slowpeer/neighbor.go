@@ -84,6 +84,8 @@ func (t Target) SendDuring(ctx context.Context, count int, f func()) Result {
 		return ctx.Err() == nil && (!ended.Load() || result.Sent < count)
 	}
 
+	// A few requests are spread out, so that they leave a slow machine time for f.
+	interval := max(4*time.Second/time.Duration(count), 2*time.Millisecond)
 	var clients sync.WaitGroup
 	for _, scheme := range []string{"http", "https"} {
 		for _, keepAlive := range []bool{false, true} {
@@ -92,9 +94,9 @@ func (t Target) SendDuring(ctx context.Context, count int, f func()) Result {
 				c.Timeout = patience
 				defer c.CloseIdleConnections()
 
-				pace := time.NewTicker(2 * time.Millisecond)
+				pace := time.NewTicker(interval)
 				if !keepAlive {
-					pace.Reset(20 * time.Millisecond)
+					pace.Reset(10 * interval)
 				}
 				defer pace.Stop()
 				for range pace.C {
