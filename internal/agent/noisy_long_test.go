@@ -72,8 +72,37 @@ func TestNoisyNeighbor(t *testing.T) {
 		w.checkNeighborGetsAlias()
 	})
 
+	t.Run("hub-quota", testNoisyLoadBalancers)
 	t.Run("gateway-ports", testNoisyListenerSets)
 	t.Run("route-size", testOversizedRoute)
+}
+
+// testNoisyLoadBalancers asks for more ports than the Tenant's quota, in many Services at once.
+func testNoisyLoadBalancers(t *testing.T) {
+	const quota, portsPerService = 500, 20
+	w := withNoisyNamespace(newTestEnv(t))
+	w.stop()
+	w.patchTenant(fmt.Sprintf(`{"spec": {"quota": {"ports": %d}}}`, quota))
+	w.start()
+	w.create("first")
+	w.waitForPublished("first")
+
+	for i := range quota/portsPerService + 5 {
+		w.publishEndpoints(w.noisy, fmt.Sprint("many-", i), 0, portsPerService)
+	}
+	w.waitForNoisyEvent(clusterv1.ReasonQuotaExceeded, "share of this cluster's quota of 500 ports")
+	w.create("second")
+	w.waitForPublished("second")
+
+	list := &clusterv1.LoadBalancerList{}
+	w.must(w.hub.api.List(t.Context(), list, client.InNamespace(w.hubNamespace)))
+	ports := 0
+	for _, l := range list.Items {
+		ports += len(l.Spec.Ports)
+	}
+	if ports > quota*4/5 {
+		t.Errorf("the cluster has %d ports in the hub, want at most four fifths of %d", ports, quota)
+	}
 }
 
 // newSharedGatewayEnv returns a Gateway that admits the ListenerSets of all namespaces, and the noisy namespace.

@@ -68,7 +68,7 @@ func (e *resyncer) resync(ctx context.Context) (bool, error) {
 	}
 	snapshot, complete := syncer.NewSnapshot(groups.Items), true
 	for _, s := range e.sources {
-		done, err := s.Resync(ctx, snapshot)
+		done, err := s.Resync(syncer.WhileRestoring(ctx), snapshot)
 		if err != nil {
 			return false, err
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -251,16 +252,24 @@ func trimNode(in any) (any, error) {
 	return in, nil
 }
 
-// trimTargetGroup drops all annotations except DisabledAnnotation from cached TargetGroups, so that
-// tenants cannot fill the manager's memory. The hub's copy keeps its annotations, because the
+// maxOriginLength exceeds the length of any valid origin.
+const maxOriginLength = 1024
+
+// trimTargetGroup drops all annotations except the origin and DisabledAnnotation from cached TargetGroups,
+// so that tenants cannot fill the manager's memory. The hub's copy keeps its annotations, because the
 // manager never writes back a whole cached object.
 func trimTargetGroup(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
+		origin := g.Annotations[v1alpha1.AnnotationOrigin]
+
 		g.Annotations = nil
 		if disabled {
-			g.Annotations = map[string]string{clusterv1.DisabledAnnotation: ""}
+			metav1.SetMetaDataAnnotation(&g.ObjectMeta, clusterv1.DisabledAnnotation, "")
+		}
+		if origin != "" {
+			metav1.SetMetaDataAnnotation(&g.ObjectMeta, v1alpha1.AnnotationOrigin, strings.Clone(origin[:min(len(origin), maxOriginLength)]))
 		}
 	}
 	return out, err

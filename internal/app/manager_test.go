@@ -17,7 +17,7 @@ import (
 )
 
 // Tenants can create thousands of TargetGroups with large annotations. To save memory, the cache
-// must drop all annotations except DisabledAnnotation, and drop that annotation's value.
+// must drop all annotations except the origin and DisabledAnnotation, and drop the latter's value.
 func TestManagerCacheDropsTargetGroupAnnotations(t *testing.T) {
 	much := strings.Repeat("x", 100_000)
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
@@ -39,6 +39,11 @@ func TestManagerCacheDropsTargetGroupAnnotations(t *testing.T) {
 	}
 	if len(g.ManagedFields) > 0 || g.Labels["app"] != "web" {
 		t.Errorf("got managed fields %v and labels %v, want only labels", g.ManagedFields, g.Labels)
+	}
+	ofAgent := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationOrigin: "Service/shop/" + much}}}
+	_, err := transform(ofAgent)
+	if origin := v1alpha1.OriginOf(ofAgent); err != nil || origin.Namespace != "shop" || len(origin.Name) > maxOriginLength {
+		t.Errorf("got namespace %q, a name of %d bytes and error %v, want a shortened origin", origin.Namespace, len(origin.Name), err)
 	}
 	plain := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"example.com/other": much}}}
 	if _, err := transform(plain); err != nil || len(plain.Annotations) > 0 {

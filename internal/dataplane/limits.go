@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairuse"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
 // TenantShare returns how much of a host resource one tenant may use: 80% of what others leave free.
 // A lone tenant can therefore use most of the host, and some always remains for the next one.
-func TenantShare(capacity, usedByOthers int) int { return max(capacity-usedByOthers, 0) * 4 / 5 }
+func TenantShare(capacity, usedByOthers int) int { return fairuse.Share(capacity, usedByOthers) }
 
 // ConnectionLimit returns a tenant's limit, given how many connections fit in its share of the host.
 func ConnectionLimit(l lb.Limits, share int) int {

@@ -57,7 +57,7 @@ func IgnorePermanent(err error) error {
 		if !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return IgnorePermanent(err) != nil }) {
 			return nil
 		}
-	} else if isNameConflict(err) || apierrors.IsInvalid(err) || isQuotaExceeded(err) {
+	} else if isNameConflict(err) || apierrors.IsInvalid(err) || isQuotaExceeded(err) || isOverShare(err) {
 		return nil
 	}
 	return err
@@ -71,6 +71,10 @@ func isQuotaExceeded(err error) bool {
 // isUnreachable reports whether err means that the API server is down or overloaded, as opposed to
 // rejecting the request.
 func isUnreachable(err error) bool {
+	if isOverShare(err) {
+		return false // The agent has rejected the write in the hub's place.
+	}
+
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
 		return true
@@ -104,6 +108,9 @@ func HubProblem(err error, failing time.Duration) (p diagnostic.Problem, retry t
 	switch {
 	case isNameConflict(err):
 		p.Reason, p.Message = clusterv1.ReasonNameConflict, err.Error()
+		return p, retry, true
+	case isOverShare(err):
+		p.Reason, p.Message = clusterv1.ReasonQuotaExceeded, err.Error()
 		return p, retry, true
 	case apierrors.IsInvalid(err):
 		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+validationCauses(err)

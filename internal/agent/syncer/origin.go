@@ -32,11 +32,13 @@ type HubAccess struct {
 	mu sync.Mutex
 	// claims maps the objectID of each recent write to its origin, because the cache may not show it yet.
 	claims *cache.Expiring
+
+	usage *quotaUsage
 }
 
 // NewHubAccess returns the value for Env.HubAccess.
 func NewHubAccess(hub client.Client) *HubAccess {
-	return &HubAccess{client: hub, claims: cache.NewExpiring()}
+	return &HubAccess{client: hub, claims: cache.NewExpiring(), usage: newQuotaUsage()}
 }
 
 // claim reserves a name for origin. It returns false if another origin has done so.

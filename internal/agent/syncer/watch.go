@@ -124,6 +124,9 @@ func WatchWrittenContext[T Object](w *Writer, handle func(context.Context, Watch
 		if e.Gone() {
 			w.written.Forget(idOf(e.Object))
 			w.env.HubAccess.release(e.Object)
+			w.env.HubAccess.usage.forget(idOf(e.Object))
+		} else {
+			w.env.HubAccess.usage.observe(e.Object)
 		}
 		return handle(ctx, e)
 	})

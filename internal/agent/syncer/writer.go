@@ -211,6 +211,10 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	if err := w.claimNames(ctx, c.Desired); err != nil {
 		return false, 0, err
 	}
+	undoReservation, err := w.env.HubAccess.usage.reserve(c, w.quotaToDivide(ctx))
+	if err != nil {
+		return false, 0, err
+	}
 	if c.BeforeWrite != nil {
 		c.BeforeWrite()
 	}
@@ -221,6 +225,7 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	stored, err := write(ctx, c)
 	renameInvalidFields(err, c.Desired)
 	if err := w.record("applying", id, err); err != nil {
+		undoReservation()
 		return false, 0, err
 	}
 	w.written.Expect(id, c.Desired, stored.GetResourceVersion())

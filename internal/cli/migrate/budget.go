@@ -15,7 +15,9 @@ func (h *hostCheck) addToBudget(c *candidate, spec v1alpha1.RouteSpec) {
 		Spec:       spec,
 	}
 	if model := translate.PreviewRoute(route); model != nil {
-		h.admission.Set(translate.RouteCandidate(route, model, nil))
+		request := translate.RouteCandidate(route, model, nil)
+		request.Namespace = c.ing.Namespace
+		h.admission.Set(request)
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairuse"
 )
 
 const (
 	// DefaultBytes is the memory for the Routes of a tenant that has no quota for it.
 	DefaultBytes = 200 << 20
+	mebibyte     = 1 << 20
 
 	// maxMatchTime limits the search for a request's rule, and maxRewriteTime the rewrite of its path.
 	maxMatchTime   = 8 * time.Millisecond
@@ -43,6 +45,8 @@ type Candidate struct {
 	Standing Standing
 	// Created orders the Routes with the same Standing. The oldest wins.
 	Created time.Time
+	// Namespace is that of the Route's source in the tenant cluster, or "". A Waiting Route must fit into its share.
+	Namespace string
 }
 
 // Verdict is the decision about a Route.
@@ -70,10 +74,12 @@ type entry struct {
 type Admission struct {
 	limit   cost
 	entries map[string]*entry
-	// tracker holds all entries, as long as they all fit. Otherwise it is nil, and each change needs a
-	// new decision about all of them.
+	// tracker holds all entries, as long as they all fit in any order. Otherwise it is nil, and each change
+	// needs a new decision about all of them.
 	tracker *tracker
 	stale   bool
+	// withShare counts the entries that must fit into the share of their namespace.
+	withShare int
 }
 
 // NewAdmission returns an Admission without Routes and with the default budget.
@@ -101,11 +107,16 @@ func (a *Admission) invalidate() {
 // Set adds or updates a Route. The caller must not modify it afterwards.
 func (a *Admission) Set(c Candidate) {
 	old := a.entries[c.Route.Name]
-	if old != nil && old.Ports == c.Ports && reflect.DeepEqual(old.Route, c.Route) {
+	if old != nil && old.Ports == c.Ports && old.Namespace == c.Namespace && reflect.DeepEqual(old.Route, c.Route) {
 		reordered := old.Standing != c.Standing || !old.Created.Equal(c.Created)
 		a.stale = a.stale || reordered && a.tracker == nil
+		a.countShare(old, -1)
 		old.Standing = c.Standing
 		old.Created = c.Created
+		a.countShare(old, 1)
+		if a.tracker != nil && a.sharesMatter(a.tracker) {
+			a.invalidate()
+		}
 		return
 	}
 
@@ -113,15 +124,31 @@ func (a *Admission) Set(c Candidate) {
 	e := &entry{Candidate: c, measurement: newMeasurement(c.Route, c.Ports), verdict: Verdict{Route: c.Route}}
 	e.refusals = lazyRefusals(c.Route, c.Ports)
 	a.entries[c.Route.Name] = e
+	a.countShare(e, 1)
 
 	if a.tracker == nil {
 		a.invalidate()
 		return
 	}
 	e.footprint = e.measurement.analyzed()
-	if rejection, _ := a.admit(a.tracker, e); rejection != "" || a.tracker.work > a.maxWork() {
+	rejection, _ := a.admit(a.tracker, e, a.limit.bytes)
+	if rejection != "" || a.tracker.work > a.maxWork() || a.sharesMatter(a.tracker) {
 		a.invalidate()
 	}
+}
+
+// needsShare is false for a Route that is served, which must not be rejected because other namespaces have grown.
+func (c Candidate) needsShare() bool { return c.Standing == Waiting && c.Namespace != "" }
+
+func (a *Admission) countShare(e *entry, delta int) {
+	if e.needsShare() {
+		a.withShare += delta
+	}
+}
+
+// sharesMatter reports whether a Route in tr could exceed the share of its namespace.
+func (a *Admission) sharesMatter(tr *tracker) bool {
+	return a.withShare > 0 && tr.totalBytes() > fairuse.QuotaShare(a.limit.bytes, 0, mebibyte)
 }
 
 // Delete removes a Route, if a has it.
@@ -131,6 +158,7 @@ func (a *Admission) Delete(name string) {
 		return
 	}
 	delete(a.entries, name)
+	a.countShare(old, -1)
 
 	if a.tracker == nil {
 		a.invalidate()
@@ -155,7 +183,7 @@ func (a *Admission) Decide() (changed []string) {
 	}
 	a.stale = false
 
-	d := &decision{tracker: newTracker(), verdicts: map[*entry]Verdict{}, workLeft: a.maxWork()}
+	d := &decision{tracker: newTracker(), verdicts: map[*entry]Verdict{}, held: map[string]int64{}, workLeft: a.maxWork()}
 	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
 	var admitted, rejected []*entry
 	for _, e := range ordered {
@@ -170,10 +198,10 @@ func (a *Admission) Decide() (changed []string) {
 		}
 	}
 
-	if len(rejected) == 0 && d.workLeft >= 0 {
-		a.tracker = d.tracker
-	} else {
+	if len(rejected) > 0 || d.workLeft < 0 {
 		d.failClosed(admitted, rejected, a.limit)
+	} else if !a.sharesMatter(d.tracker) {
+		a.tracker = d.tracker
 	}
 
 	for _, e := range ordered {
@@ -191,6 +219,8 @@ type decision struct {
 	verdicts    map[*entry]Verdict
 	wastedHosts int
 	workLeft    int64
+	// held has the bytes that the admitted Routes of each namespace have added.
+	held map[string]int64
 }
 
 func compareEntries(a, b *entry) int {
@@ -201,8 +231,17 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 	if d.wastedHosts > maxWastedHosts {
 		return "the rules are not served because too many other routes of this cluster exceed its budget; delete or correct those"
 	}
-	rejection, affected := a.admit(d.tracker, e)
+
+	before := d.tracker.totalBytes()
+	maxBytes := a.limit.bytes
+	if e.needsShare() {
+		others := before - d.held[e.Namespace]
+		maxBytes = min(maxBytes, others+fairuse.QuotaShare(a.limit.bytes, others, mebibyte))
+	}
+
+	rejection, affected := a.admit(d.tracker, e, maxBytes)
 	if rejection == "" {
+		d.held[e.Namespace] += d.tracker.totalBytes() - before
 		return ""
 	}
 	d.wastedHosts += affected
@@ -212,9 +251,10 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 	return rejection
 }
 
-// admit adds e to tr, or returns why it does not fit. affected is the number of hosts that it computed.
-// The messages quote no totals, so that a change to one Route does not change the status of others.
-func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int) {
+// admit adds e to tr, or returns why it does not fit. maxBytes limits the sum of all Routes in tr. affected is
+// the number of hosts that it computed. The messages quote no totals, so that a change to one Route does not
+// change the status of others.
+func (a *Admission) admit(tr *tracker, e *entry, maxBytes int64) (rejection string, affected int) {
 	if e.footprint.slowestRewrite > maxRewriteTime {
 		return fmt.Sprintf("the rules are not served because rewriting one path could take more than %v; "+
 			"simplify the regular expression of the rewrite", maxRewriteTime), 0
@@ -224,7 +264,7 @@ func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int
 		return "the rules are not served because " + errSlowBlock.Error(), 0
 	}
 
-	result := tr.tryAdd(e.footprint, a.limit)
+	result := tr.tryAdd(e.footprint, cost{maxBytes, a.limit.time})
 	switch {
 	case result.time > a.limit.time:
 		rejection = fmt.Sprintf("the rules are not served because matching one request for %s could take more than %v; "+
@@ -235,6 +275,10 @@ func (a *Admission) admit(tr *tracker, e *entry) (rejection string, affected int
 		rejection = fmt.Sprintf("the rules are not served because this cluster's routes would need more than %d MiB in each proxy; "+
 			"use fewer hosts, paths or ports (each host repeats the rules of its wildcards), "+
 			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", a.limit.bytes>>20)
+	case result.bytes > maxBytes:
+		rejection = fmt.Sprintf("the rules are not served because namespace %s has used up its share of the %d MiB "+
+			"for this cluster's routes in each proxy; use fewer hosts, paths or ports, "+
+			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", e.Namespace, a.limit.bytes>>20)
 	}
 	return rejection, result.affected
 }

@@ -61,6 +61,58 @@ func decide(limit int64, candidates ...Candidate) *Admission {
 	return a
 }
 
+func TestAdmissionLeavesMemoryForOtherNamespaces(t *testing.T) {
+	// Each of these Routes needs several MiB, and 100 of them exceed the default budget.
+	route := func(namespace string, number int, standing Standing) Candidate {
+		name := fmt.Sprint(namespace, number)
+		c := candidate(name, int64(number), onHost(name+".example.com", prefixes(300)))
+		c.Namespace = namespace
+		c.Standing = standing
+		return c
+	}
+	fill := func(namespace string) (a *Admission, admitted int) {
+		a = NewAdmission()
+		for ; ; admitted++ {
+			a.Set(route(namespace, admitted, Waiting))
+			a.Decide()
+			if a.Verdict(fmt.Sprint(namespace, admitted)).Rejection != "" {
+				return a, admitted
+			}
+		}
+	}
+	rejection := func(a *Admission, c Candidate) string {
+		a.Set(c)
+		a.Decide()
+		return a.Verdict(c.Route.Name).Rejection
+	}
+
+	control, all := fill("")
+	if rejection(control, route("quiet", 1000, Waiting)) == "" {
+		t.Fatal("Routes without a namespace have not filled the budget")
+	}
+
+	a, admitted := fill("noisy")
+	if admitted < all*3/4 || admitted > all*4/5+1 {
+		t.Errorf("one namespace got %d Routes, want four fifths of %d", admitted, all)
+	}
+	if got := a.Verdict(fmt.Sprint("noisy", admitted)).Rejection; !strings.Contains(got, "namespace noisy has used up its share") {
+		t.Errorf("got the rejection %q", got)
+	}
+
+	for i := range admitted {
+		a.Set(route("noisy", i, Unchanged))
+	}
+	for i := range 5 {
+		if got := rejection(a, route("quiet", 1000+i, Waiting)); got != "" {
+			t.Fatalf("a Route of another namespace is rejected: %s", got)
+		}
+		a.Set(route("quiet", 1000+i, Unchanged))
+	}
+	if got := rejection(a, route("noisy", admitted-1, Edited)); got != "" {
+		t.Errorf("an edit has ended the service of a Route: %s", got)
+	}
+}
+
 func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 	const tooLarge, tooSlow = "MiB", "matching one request"
 	expressions := func(count int, format string) []lb.VirtualHost {
@@ -304,7 +356,7 @@ func TestDeletedRouteHasNoVerdict(t *testing.T) {
 func TestRejectedRoutesExhaustADecision(t *testing.T) {
 	a := NewAdmission()
 	a.SetLimit(1 << 20)
-	d := &decision{tracker: newTracker(), wastedHosts: maxWastedHosts}
+	d := &decision{held: map[string]int64{}, tracker: newTracker(), wastedHosts: maxWastedHosts}
 
 	for i, step := range []struct {
 		rules int

@@ -2,6 +2,7 @@ package translate
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/util/fairuse"
 )
 
 // limitsOf returns the part of a Tenant's quota that applies to each proxy. t may be nil.
@@ -33,15 +35,24 @@ func limitsOf(t *v1alpha1.Tenant) (l lb.Limits) {
 // admits all targets.
 type Admission struct {
 	limit     int
-	overQuota map[string]bool // keyed by quotaKey
+	overQuota map[string]excess // keyed by quotaKey
 }
+
+// excess says why a target is not admitted.
+type excess int
+
+const (
+	beyondQuota excess = iota + 1
+	// beyondShare means that the rest of the quota is kept for the cluster's other namespaces.
+	beyondShare
+)
 
 // Admit applies the Tenant's spec.quota.targets to all TargetGroups of its namespace. A nil tenant
 // has no quota. A target with the same UID and addresses in several groups counts once.
 //
 // Targets listed in a group's status.withinQuota are always admitted, so lowering the quota does
 // not interrupt traffic. Other targets fill the remaining quota in order of group age, group name
-// and position in the group.
+// and position in the group, as long as their namespace in the tenant cluster stays within its share.
 func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	if tenant == nil || tenant.Spec.Quota == nil || tenant.Spec.Quota.Targets == nil {
 		return Admission{}
@@ -51,7 +62,7 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	for _, g := range groups {
 		all += len(g.Spec.Targets)
 	}
-	if all <= a.limit {
+	if all <= min(a.limit, fairuse.QuotaShare(a.limit, 0, 1)) {
 		return a
 	}
 	groups = slices.SortedFunc(slices.Values(groups), tenancy.CompareAge[*v1alpha1.TargetGroup])
@@ -66,19 +77,58 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 			}
 		}
 	}
+
+	namespaces := sourceNamespaces(groups)
+	held := map[string]int{}
+	for key := range within {
+		held[namespaces[key]]++
+	}
+
 	for _, key := range later {
+		namespace := namespaces[key]
+		own := held[namespace]
 		switch {
 		case within[key]:
-		case len(within) < a.limit:
-			within[key] = true
+		case len(within) >= a.limit:
+			a.exclude(key, beyondQuota)
+		case namespace != "" && own >= fairuse.QuotaShare(a.limit, len(within)-own, 1):
+			a.exclude(key, beyondShare)
 		default:
-			if a.overQuota == nil {
-				a.overQuota = map[string]bool{}
-			}
-			a.overQuota[key] = true
+			within[key] = true
+			held[namespace]++
+		}
+	}
+
+	// Later targets may have filled the quota. The cause must not change once the status lists them.
+	if len(within) >= a.limit {
+		for key := range a.overQuota {
+			a.overQuota[key] = beyondQuota
 		}
 	}
 	return a
+}
+
+func (a *Admission) exclude(key string, why excess) {
+	if a.overQuota == nil {
+		a.overQuota = map[string]excess{}
+	}
+	a.overQuota[key] = why
+}
+
+// sourceNamespaces maps the quotaKey of each target to its namespace in the tenant cluster. That is "" for
+// a Node, even if the group of a Service lists it too.
+func sourceNamespaces(groups []*v1alpha1.TargetGroup) map[string]string {
+	namespaces := map[string]string{}
+	for _, g := range groups {
+		namespace := v1alpha1.OriginOf(g).Namespace
+		for i := range g.Spec.Targets {
+			key := quotaKey(&g.Spec.Targets[i])
+			if _, seen := namespaces[key]; !seen || namespace == "" {
+				namespaces[key] = namespace
+			}
+		}
+	}
+	return namespaces
 }
 
 // previouslyAdmitted returns the targets that already fit in the quota according to
@@ -114,7 +164,7 @@ func CountTargets(groups []*v1alpha1.TargetGroup) int {
 func (a Admission) AdmittedKeys(g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for i := range g.Spec.Targets {
-		if key := quotaKey(&g.Spec.Targets[i]); !a.overQuota[key] {
+		if key := quotaKey(&g.Spec.Targets[i]); a.overQuota[key] == 0 {
 			out = append(out, key)
 		}
 	}
@@ -135,7 +185,23 @@ func (a Admission) CountOverQuota(g *v1alpha1.TargetGroup) int {
 
 // Excludes reports whether target i of a group exceeds the quota.
 func (a Admission) Excludes(g *v1alpha1.TargetGroup, i int) bool {
-	return len(a.overQuota) > 0 && a.overQuota[quotaKey(&g.Spec.Targets[i])]
+	return a.excessOf(g, i) != 0
+}
+
+// excessOf returns 0 if target i of a group is admitted.
+func (a Admission) excessOf(g *v1alpha1.TargetGroup, i int) excess {
+	if len(a.overQuota) == 0 {
+		return 0
+	}
+	return a.overQuota[quotaKey(&g.Spec.Targets[i])]
+}
+
+// cause returns a clause that says why target i of a group is excluded.
+func (a Admission) cause(g *v1alpha1.TargetGroup, i int) string {
+	if a.excessOf(g, i) == beyondShare {
+		return fmt.Sprintf("its namespace has used up its share of the quota of %d targets", a.limit)
+	}
+	return fmt.Sprintf("the quota of %d targets is exceeded", a.limit)
 }
 
 // equal reports whether a and o exclude the same targets. If any are excluded, the limits must
@@ -146,7 +212,7 @@ func (a Admission) equal(o Admission) bool {
 
 func (a Admission) differsFor(o Admission, g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
-		if previous, is := a.Excludes(g, i), o.Excludes(g, i); previous != is || is && a.limit != o.limit {
+		if previous, is := a.excessOf(g, i), o.excessOf(g, i); previous != is || is != 0 && a.limit != o.limit {
 			return true
 		}
 	}

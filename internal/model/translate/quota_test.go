@@ -110,6 +110,47 @@ func TestTargetsOverQuotaAreExcluded(t *testing.T) {
 	}
 }
 
+func TestAdmitLeavesTargetsForOtherNamespaces(t *testing.T) {
+	group := func(origin string, age int64, targets int) *v1alpha1.TargetGroup {
+		g := groupOf(origin, age, "")
+		g.Annotations = map[string]string{v1alpha1.AnnotationOrigin: origin}
+		for i := range targets {
+			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{UID: fmt.Sprint(origin, i), Addresses: []string{"10.0.0.1"}})
+		}
+		return g
+	}
+	expectOverQuota := func(quota int32, groups []*v1alpha1.TargetGroup, want ...int) Admission {
+		t.Helper()
+		a := Admit(groups, tenantWithQuota(quota))
+		for i, g := range groups {
+			if got := a.CountOverQuota(g); got != want[i] {
+				t.Errorf("%q has %d targets over the quota, want %d", g.Name, got, want[i])
+			}
+		}
+		return a
+	}
+	noisy, quiet := group("Service/noisy/web", 2, 1200), group("Service/quiet/web", 1, 50)
+
+	a := expectOverQuota(1000, []*v1alpha1.TargetGroup{noisy}, 400)
+	if cause := a.cause(noisy, 800); !strings.Contains(cause, "its namespace has used up its share") {
+		t.Errorf("got the cause %q", cause)
+	}
+
+	t.Log("The share of the noisy namespace shrinks, but it keeps its targets.")
+	noisy.Status.WithinQuota = a.AdmittedKeys(noisy)
+	quiet.Status.WithinQuota = a.AdmittedKeys(quiet)
+	expectOverQuota(1000, []*v1alpha1.TargetGroup{noisy, quiet}, 400, 0)
+	expectOverQuota(1000, []*v1alpha1.TargetGroup{noisy, group("Service/new/web", 0, 50)}, 400, 0)
+
+	t.Log("Nodes serve all namespaces, so they can use the whole quota, even if a Service lists them first.")
+	nodes, local := group("", 1, 1000), group("Service/noisy/local", 2, 0)
+	local.Spec.Targets = nodes.Spec.Targets
+	expectOverQuota(1000, []*v1alpha1.TargetGroup{local, nodes, group("Service/new/web", 0, 50)}, 0, 0, 50)
+
+	t.Log("One namespace can use all of a small quota.")
+	expectOverQuota(100, []*v1alpha1.TargetGroup{group("Service/only/web", 0, 101)}, 1)
+}
+
 // Admit never drops a previously admitted target, and admits new ones only up to the quota.
 func TestAdmitInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

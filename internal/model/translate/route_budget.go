@@ -23,7 +23,13 @@ func RouteCandidate(r *v1alpha1.Route, model *lb.Route, own *clusterv1.LoadBalan
 		// The hub administrator chooses the ports of a shared address, so tenants pay for the usual two.
 		ports = budget.Ports{Plain: 1, TLS: 1}
 	}
-	return budget.Candidate{Route: model, Ports: ports, Standing: standingOf(r), Created: r.CreationTimestamp.Time}
+	return budget.Candidate{
+		Route:     model,
+		Ports:     ports,
+		Standing:  standingOf(r),
+		Created:   r.CreationTimestamp.Time,
+		Namespace: v1alpha1.OriginOf(r).Namespace,
+	}
 }
 
 func standingOf(r *v1alpha1.Route) budget.Standing {

@@ -187,7 +187,9 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 			continue
 		}
 		if quota.Excludes(g, i) {
-			f.degrade(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "%s is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub administrator to raise the Tenant's spec.quota.targets", f.target(t.Name), quota.limit)
+			f.degrade(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded,
+				"%s is ignored because %s; remove other targets, or ask the hub administrator to raise the Tenant's spec.quota.targets",
+				f.target(t.Name), quota.cause(g, i))
 			continue
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)

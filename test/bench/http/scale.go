@@ -91,11 +91,12 @@ func (b *bench) addMemory(name string, p *testkit.Process, bounds report.Bounds,
 	b.results.Add(title, unit, field("VmRSS"), bounds, fmt.Sprintf("peak %.0f", field("VmHWM")))
 }
 
-// raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota.
+// raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota,
+// and their namespace can use four fifths of this one.
 func (b *bench) raiseRouteMemory() {
 	tenants := &v1alpha1.TenantList{}
 	must(b.Hub.API.List(b.ctx, tenants))
-	patch := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"quota":{"routeMemoryMiB":1500}}}`))
+	patch := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"quota":{"routeMemoryMiB":1875}}}`))
 	must(b.Hub.API.Patch(b.ctx, &tenants.Items[0], patch))
 }
 
