@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/util/fairuse"
 	v1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -26,8 +27,8 @@ const (
 	eventAction        = "LoadBalancing"
 )
 
-// recorder writes events in the background. It drops and counts events if its queue is full or the
-// API server stays unreachable. Service conditions carry the same information.
+// recorder writes events in the background. It drops and counts events if their namespace has used up its
+// share of the queue, or the API server stays unreachable. Service conditions carry the same information.
 //
 // client-go's recorder is not suitable because it cannot name events, and merges events that differ
 // only in their note.
@@ -37,19 +38,46 @@ type recorder struct {
 	log                  *slog.Logger
 	metrics              *syncer.Metrics
 	queue                chan *eventsv1.Event
+
+	mu sync.Mutex
+	// queued counts the events of each namespace in queue.
+	queued map[string]int
 }
 
 func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Logger, m *syncer.Metrics) *recorder {
-	return &recorder{tenant: tenant, instance: instance, clusterUID: clusterUID, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueueSize)}
+	return &recorder{
+		tenant:     tenant,
+		instance:   instance,
+		clusterUID: clusterUID,
+		log:        log,
+		metrics:    m,
+		queue:      make(chan *eventsv1.Event, eventQueueSize),
+		queued:     map[string]int{},
+	}
 }
 
 // emit queues an event without blocking.
 func (r *recorder) emit(h syncer.Event) {
 	e := newEvent(r.instance, r.clusterUID, h)
-	select {
-	case r.queue <- e:
-	default:
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	own := r.queued[e.Namespace]
+	if own >= fairuse.Share(cap(r.queue), max(len(r.queue)-own, 0)) {
 		r.metrics.EventsDropped.Inc()
+		return
+	}
+	r.queued[e.Namespace]++
+	r.queue <- e // A share never exceeds the free room, and mu excludes other senders.
+}
+
+// dequeued records that e has left the queue.
+func (r *recorder) dequeued(e *eventsv1.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.queued[e.Namespace]--
+	if r.queued[e.Namespace] == 0 {
+		delete(r.queued, e.Namespace)
 	}
 }
 
@@ -88,6 +116,7 @@ func (r *recorder) Start(ctx context.Context) error {
 			for {
 				select {
 				case e := <-r.queue:
+					r.dequeued(e)
 					r.write(ctx, e)
 				case <-ctx.Done():
 					return
