@@ -115,8 +115,9 @@ var disableDeepCopy = true
 
 func tenantCache(ingress bool) cache.Options {
 	o := cache.Options{
-		DefaultTransform:             cache.TransformStripManagedFields(),
+		DefaultTransform:             trimMetadata,
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
+		NewInformer:                  newTenantInformer,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
 			&v1.Pod{}:  {Transform: podtargets.TrimPod},

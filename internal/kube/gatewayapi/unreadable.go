@@ -16,16 +16,16 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 )
 
-// unreadableAnnotation exists only in a client's copy of an object. The key is invalid on purpose: users cannot
+// UnreadableAnnotation exists only in a client's copy of an object. The key is invalid on purpose: users cannot
 // set it, and the API server refuses to replace a spec with the incomplete one.
-const unreadableAnnotation = "unreadable field"
+const UnreadableAnnotation = "unreadable field"
 
 // unknownTime is the value that the CRDs use in their default conditions.
 const unknownTime = "1970-01-01T00:00:00Z"
 
 // UnreadableField returns the path of a field that o lacks because its value does not fit the Go type, or "".
 // The caller must refuse such an object, because the field may restrict access.
-func UnreadableField(o metav1.Object) string { return o.GetAnnotations()[unreadableAnnotation] }
+func UnreadableField(o metav1.Object) string { return o.GetAnnotations()[UnreadableAnnotation] }
 
 // decodes reports whether a typed client can read an object of kind k.
 func (k kind) decodes(encoded []byte) bool {
@@ -57,7 +57,7 @@ func (k kind) makeReadable(o object) {
 	}
 
 	u := unstructured.Unstructured{Object: o}
-	annotations := map[string]string{unreadableAnnotation: removed[0]}
+	annotations := map[string]string{UnreadableAnnotation: removed[0]}
 	maps.Copy(annotations, u.GetAnnotations())
 	u.SetAnnotations(annotations)
 }
