@@ -161,7 +161,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		TunnelKeyLifetime:     o.TunnelKeyLifetime,
 		Watches:               watchhealth.NewMonitor(),
 	}
-	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection)
+	lock, err := leaderLock(tenant, v1alpha1.AgentLease, o.LeaderElection, nil) // The agent reports its watches in the hub.
 	if err != nil {
 		return err
 	}

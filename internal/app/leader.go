@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/util/version"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,8 +20,8 @@ import (
 const minLeaseRequestTimeout = 5 * time.Second
 
 // leaderLock returns a leader election lock on a Lease in the system namespace. The lock records
-// the leader's Fairlead version and emits no events.
-func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourcelock.Interface, error) {
+// the leader's Fairlead version and its failing watches, and emits no events. watches may be nil.
+func leaderLock(cfg *rest.Config, name string, election LeaderElection, watches *watchhealth.Monitor) (resourcelock.Interface, error) {
 	cfg = rest.AddUserAgent(rest.CopyConfig(cfg), "leader-election")
 	c, err := coordinationclient.NewForConfig(cfg)
 	if err != nil {
@@ -33,7 +34,7 @@ func leaderLock(cfg *rest.Config, name string, election LeaderElection) (resourc
 
 	lock := &resourcelock.LeaseLock{
 		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name},
-		Client:     versionedClient{c},
+		Client:     annotatingClient{c, watches},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
 	}
 	return timeoutLock{Interface: lock, timeout: max(election.RenewDeadline/2, minLeaseRequestTimeout)}, nil
@@ -64,29 +65,37 @@ func (l timeoutLock) Update(ctx context.Context, record resourcelock.LeaderElect
 	return l.Interface.Update(ctx, record)
 }
 
-// versionedClient adds the Fairlead version as an annotation to every Lease that it writes.
-type versionedClient struct {
+// annotatingClient adds the Fairlead version and the failing watches to every Lease that it writes.
+type annotatingClient struct {
 	coordinationclient.LeasesGetter
+	watches *watchhealth.Monitor
 }
 
-func (v versionedClient) Leases(namespace string) coordinationclient.LeaseInterface {
-	return versionedLeases{v.LeasesGetter.Leases(namespace)}
+func (a annotatingClient) Leases(namespace string) coordinationclient.LeaseInterface {
+	return annotatingLeases{a.LeasesGetter.Leases(namespace), a.watches}
 }
 
-type versionedLeases struct {
+type annotatingLeases struct {
 	coordinationclient.LeaseInterface
+	watches *watchhealth.Monitor
 }
 
-func (v versionedLeases) Create(ctx context.Context, l *coordinationv1.Lease, o metav1.CreateOptions) (*coordinationv1.Lease, error) {
-	return v.LeaseInterface.Create(ctx, withVersion(l), o)
+func (a annotatingLeases) Create(ctx context.Context, l *coordinationv1.Lease, o metav1.CreateOptions) (*coordinationv1.Lease, error) {
+	return a.LeaseInterface.Create(ctx, a.annotated(l), o)
 }
 
-func (v versionedLeases) Update(ctx context.Context, l *coordinationv1.Lease, o metav1.UpdateOptions) (*coordinationv1.Lease, error) {
-	return v.LeaseInterface.Update(ctx, withVersion(l), o)
+func (a annotatingLeases) Update(ctx context.Context, l *coordinationv1.Lease, o metav1.UpdateOptions) (*coordinationv1.Lease, error) {
+	return a.LeaseInterface.Update(ctx, a.annotated(l), o)
 }
 
-func withVersion(l *coordinationv1.Lease) *coordinationv1.Lease {
+func (a annotatingLeases) annotated(l *coordinationv1.Lease) *coordinationv1.Lease {
 	l = l.DeepCopy()
 	metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationVersion, version.String())
+
+	if kinds := a.watches.AnnotationValue(); kinds != "" {
+		l.Annotations[watchhealth.Annotation] = kinds
+	} else {
+		delete(l.Annotations, watchhealth.Annotation)
+	}
 	return l
 }

@@ -19,7 +19,7 @@ func (hungServer) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestHungLeaseRequestEndsBeforeRenewDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		election := DefaultLeaderElection()
-		lock, err := leaderLock(&rest.Config{Host: "http://hub.example", Transport: hungServer{}}, ManagerLease, election)
+		lock, err := leaderLock(&rest.Config{Host: "http://hub.example", Transport: hungServer{}}, ManagerLease, election, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,8 +3,11 @@ package app
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/util/version"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -37,7 +40,7 @@ func (l *fakeLeases) Update(_ context.Context, x *coordinationv1.Lease, _ metav1
 // annotations are preserved.
 func TestLeaderLeaseRecordsVersion(t *testing.T) {
 	stored := &fakeLeases{}
-	lock := &resourcelock.LeaseLock{Client: versionedClient{stored}}
+	lock := &resourcelock.LeaseLock{Client: annotatingClient{LeasesGetter: stored}}
 	if err := lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a"}); err != nil {
 		t.Fatal(err)
 	}
@@ -54,4 +57,24 @@ func TestLeaderLeaseRecordsVersion(t *testing.T) {
 	if got := stored.lease.Annotations; got[v1alpha1.AnnotationVersion] != version.String() || got["example.com/note"] != "x" || *stored.lease.Spec.HolderIdentity != "b" {
 		t.Errorf("renewed as %+v", stored.lease)
 	}
+}
+
+func TestLeaderLeaseListsFailingWatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stored, watches := &fakeLeases{}, watchhealth.NewMonitor()
+		lock := &resourcelock.LeaseLock{Client: annotatingClient{stored, watches}}
+		record := resourcelock.LeaderElectionRecord{HolderIdentity: "a"}
+
+		watches.RecordFailure("Route")
+		time.Sleep(time.Minute)
+		watches.RecordFailure("Route")
+		if err := lock.Create(t.Context(), record); err != nil || stored.lease.Annotations[watchhealth.Annotation] != "Route" {
+			t.Errorf("got %v and error %v, want the kind Route", stored.lease.Annotations, err)
+		}
+
+		time.Sleep(2 * time.Minute)
+		if err := lock.Update(t.Context(), record); err != nil || metav1.HasAnnotation(stored.lease.ObjectMeta, watchhealth.Annotation) {
+			t.Errorf("got %v and error %v after the failures ended", stored.lease.Annotations, err)
+		}
+	})
 }

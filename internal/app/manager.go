@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/compact"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
@@ -92,11 +93,12 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	if len(o.Controllers) == 0 {
 		o.Controllers = hubmanager.ControllerNames()
 	}
-	lock, err := leaderLock(cfg, ManagerLease, o.LeaderElection)
+	watches := watchhealth.NewMonitor()
+	lock, err := leaderLock(cfg, ManagerLease, o.LeaderElection, watches)
 	if err != nil {
 		return err
 	}
-	read, err := leaderLock(cfg, ManagerLease, o.LeaderElection)
+	read, err := leaderLock(cfg, ManagerLease, o.LeaderElection, nil)
 	if err != nil {
 		return err
 	}
@@ -106,7 +108,8 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	}
 	all := supervisor{Logger: o.Logger, Metrics: o.Metrics, API: cfg, HealthAddress: o.HealthAddress, WaitReason: hub.WaitReason, New: func(ctx context.Context) (*instance, error) {
 		return hub.connect(ctx, func() (*instance, error) {
-			return newManager(ctx, cfg, o, leader.Options{Lock: lock, ReadLock: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now})
+			leading := leader.Options{Lock: lock, ReadLock: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now}
+			return newManager(ctx, cfg, o, leading, watches)
 		})
 	}}
 	if err := all.run(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
@@ -115,7 +118,9 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	return nil
 }
 
-func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options) (*instance, error) {
+func newManager(
+	ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options, watches *watchhealth.Monitor,
+) (*instance, error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
@@ -124,6 +129,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		Scheme: scheme, Logger: logr.FromSlogHandler(o.Logger.Handler()), Cache: managerCache(), MapperProvider: newRESTMapper,
 		Metrics: metricsserver.Options{BindAddress: "0"}, HealthProbeBindAddress: "0",
 	}
+	options.Cache.DefaultWatchErrorHandler = watches.HandleHubError
 	if o.ProxyPlacement.DaemonSet != "" {
 		options.Cache.ByObject[&appsv1.DaemonSet{}] = cache.ByObject{Namespaces: map[string]cache.Config{v1alpha1.ProxyPodNamespace: {}}}
 	}

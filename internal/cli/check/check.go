@@ -209,6 +209,11 @@ func (r *Report) checkManager(f *Facts) {
 		r.add(c)
 		return
 	}
+	if message, failing := inspect.ManagerWatches(f.Objects); failing {
+		c.State, c.Message, c.Fix = output.Broken, message, inspect.ManagerWatchesFix
+		r.add(c)
+		return
+	}
 	lease := f.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease)
 	ago, _ := f.LeaseAge(lease)
 	c.Message = fmt.Sprintf("Lease renewed %s ago", output.FormatDuration(ago))

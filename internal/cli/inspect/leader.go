@@ -8,6 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -27,6 +29,22 @@ func ManagerEvidence(o *Objects) (output.Evidence, bool) {
 		return output.Evidence{State: output.Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", output.FormatDuration(ago))}, true
 	}
 	return output.Evidence{}, false
+}
+
+// ManagerWatchesFix is the remedy for the message of ManagerWatches.
+const ManagerWatchesFix = "Search the manager's logs for \"Failed to watch\", and check its RBAC permissions."
+
+// ManagerWatches returns a message and true if the manager reports watches that keep failing.
+func ManagerWatches(o *Objects) (string, bool) {
+	lease := o.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease)
+	if lease == nil {
+		return "", false
+	}
+	kinds := watchhealth.FailingKinds(lease.Annotations)
+	if len(kinds) == 0 {
+		return "", false
+	}
+	return "the manager cannot watch these kinds, so it misses their changes: " + diagnostic.List(kinds, 5), true
 }
 
 // ErrLeaseForbidden means that the user cannot read a leader Lease.

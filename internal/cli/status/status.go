@@ -26,6 +26,8 @@ func Summarize(o *inspect.Objects) Overview {
 	}
 	if ev, dead := inspect.ManagerEvidence(o); dead {
 		v.add(Problem{State: output.Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
+	} else if message, failing := inspect.ManagerWatches(o); failing {
+		v.add(Problem{State: output.Broken, Object: "manager", Message: message, Fix: inspect.ManagerWatchesFix})
 	}
 	if s, found := inspect.ManagerPlacement(o); found {
 		v.add(Problem{State: s.State, Object: "manager", Message: s.Message, Fix: s.Fix})

@@ -2,12 +2,14 @@ package status
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -18,6 +20,19 @@ func TestStuckDeletionIsUnhealthy(t *testing.T) {
 		if got := Summarize(o).Healthy; got != want {
 			t.Errorf("deleting for %s: got healthy %t, want %t", age, got, want)
 		}
+	}
+}
+
+func TestFailingWatchesOfManagerAreListed(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	if v := Summarize(o); !v.Healthy {
+		t.Fatalf("got problems without a failing watch: %+v", v.Problems)
+	}
+
+	lease := o.Lease(v1alpha1.SystemNamespace, v1alpha1.ManagerLease)
+	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, watchhealth.Annotation, "Route")
+	if v := Summarize(o); v.Healthy || len(v.Problems) != 1 || !strings.HasSuffix(v.Problems[0].Message, ": Route") {
+		t.Errorf("got %+v, want one problem that names the kind", v.Problems)
 	}
 }
 

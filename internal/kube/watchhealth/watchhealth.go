@@ -1,7 +1,8 @@
-// Package watchhealth finds the watches of an agent that keep failing. An informer retries forever and keeps
-// its old objects, so the agent would otherwise look healthy while it misses every change.
+// Package watchhealth finds the watches that keep failing. An informer retries forever and keeps
+// its old objects, so an agent or manager would otherwise look healthy while it misses every change.
 //
-// The agent lists their kinds on its Lease, and the manager reports them in the Tenant's status.
+// Both list the kinds on their Lease in the hub. The manager reports those of an agent in the Tenant's status,
+// and the commands status and check report those of the manager.
 package watchhealth
 
 import (
@@ -17,7 +18,7 @@ import (
 	toolscache "k8s.io/client-go/tools/cache"
 )
 
-// Annotation on an agent's Lease lists the kinds whose watches keep failing, separated by commas.
+// Annotation on the Lease of an agent or manager lists the kinds whose watches keep failing, separated by commas.
 const Annotation = "fairlead.dev/failing-watches"
 
 // The manager reports this reason on the Tenant's condition Degraded.
