@@ -148,8 +148,8 @@ func (a *arbiter) settle(excesses map[lb.TenantID]int, ports sourcePortCounter) 
 	return refused, a.collect(r, ports)
 }
 
-// shareSourcePorts refuses only single clients. A crowd may use all ports, and the fault
-// SourcePortsExhausted then lets a peer take over.
+// shareSourcePorts refuses a crowd only if a lighter load balancer uses the same target port. Otherwise the
+// crowd may use all ports, and the fault SourcePortsExhausted then lets a peer take over.
 func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsage) {
 	ranges := a.layout.sourcePorts
 	c.spare = usage.ports - ranges.ceiling()
@@ -157,12 +157,12 @@ func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsa
 		return
 	}
 	clients, crowded := c.held.heaviest()
-	if len(crowded) > 0 {
+	if len(crowded) > 0 && !c.held.hasLoadBalancerBeside(crowded) {
 		return
 	}
 
 	usage.isShared = true
-	a.refuse(refused, c, clients, nil)
+	a.refuse(refused, c, clients, crowded)
 	excess := max(usage.open-ranges.ceiling(), 0)
 	c.debts = c.held.debts(excess)
 	c.spare -= excess

@@ -90,6 +90,16 @@ func (h holdings) heaviest() (clients map[user]bool, crowded map[party]bool) {
 	return clients, crowded
 }
 
+// hasLoadBalancerBeside reports whether a load balancer that is not in crowded has entries.
+func (h holdings) hasLoadBalancerBeside(crowded map[party]bool) bool {
+	for u := range h {
+		if u.loadBalancer.Name != "" && !crowded[u.loadBalancerParty()] {
+			return true
+		}
+	}
+	return false
+}
+
 // debts returns how many entries each user must give up to free a number of them. Each one comes from the
 // heaviest user of the heaviest party. The unanswered flows of a party count as one user, so that datagrams
 // from many forged addresses do not make a real client the heaviest.

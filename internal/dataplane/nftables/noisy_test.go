@@ -50,6 +50,23 @@ func TestNoisyNeighbor(t *testing.T) {
 		w.expectNoFaults()
 	})
 
+	t.Run("UDPSourcePortsOfAnotherTenantsTarget", func(t *testing.T) {
+		w := newNoisyEnv(t, 0)
+		b := newConfigBuilder()
+		for tenant, vip := range map[lb.TenantID]string{"acme": noisyVIP, "bank": quietVIP} {
+			b.group(tenant, "nodes", newTarget(11, false)).pool(tenant, "dns", "nodes", 8080).frontend(tenant, "noisy", lb.UDP, vip, "dns")
+		}
+		w.apply(b.build())
+		w.expectFlowsServed(quietClient, quietVIP)
+
+		// The target must answer each flow, because the others give up their ports anyway.
+		for n := 0; n < fewSourcePorts && w.queryFrom(crowdAddress(n), noisyVIP); n++ {
+			time.Sleep(time.Millisecond)
+		}
+		w.expectFlowsServed(quietClient, quietVIP)
+		w.expectOnlyShortageOf("noisy")
+	})
+
 	t.Run("TCPSourcePorts", func(t *testing.T) {
 		w := newNoisyEnv(t, 0)
 		before := w.mustDial(quietClient, noisyVIP)

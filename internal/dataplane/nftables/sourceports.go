@@ -85,7 +85,7 @@ type sourcePortCounter map[targetPath]*pathUsage
 type pathUsage struct {
 	// open is the part of ports that open connections use.
 	ports, open int
-	// isShared is true if the arbiter keeps room by refusing a few heavy clients.
+	// isShared is true if the arbiter keeps room by refusing the heaviest users.
 	isShared bool
 	// marks identifies the slot tables whose connections take the path.
 	marks map[mark]bool
