@@ -59,6 +59,7 @@ func trimMetadata(object any) (any, error) {
 // dropLastApplied removes the copy of an object that kubectl apply stores in it. Like the other steps, it does not
 // write to an object that it has trimmed before, which may be in the cache already.
 func dropLastApplied(o metav1.Object) {
+	//nolint:staticcheck // Deleting a missing key counts as a write to the map.
 	if _, found := o.GetAnnotations()[v1.LastAppliedConfigAnnotation]; found {
 		delete(o.GetAnnotations(), v1.LastAppliedConfigAnnotation)
 	}
