@@ -54,6 +54,15 @@ func TestNoisyNeighbor(t *testing.T) {
 
 	t.Run("concurrent requests", testConcurrentRequests)
 
+	// With largeLimit, this burst comes within a few percent of the point at which Envoy refuses all tenants.
+	t.Run("large headers", func(t *testing.T) {
+		p := startProxy(t, 2*largeLimit, "")
+		p.expectIsolation(slowpeer.HangingRequests(7), target(quiet, attackedRoute), neighborRequests)
+		if p.plane.BufferUsage()[noisy].Resets == 0 {
+			t.Error("the attack has not reached the tenant's share")
+		}
+	})
+
 	// Envoy keeps the heap that the streams have freed, although its overload manager no longer counts it.
 	t.Run("downloads after streams", func(t *testing.T) {
 		p := startProxy(t, 2*smallLimit, "")
@@ -78,7 +87,7 @@ func testConcurrentRequests(t *testing.T) {
 	p := startProxy(t, largeLimit, "")
 	p.setQuota(quota)
 	shared := target(noisy, attackedRoute)
-	t.Cleanup(slowpeer.HangingRequests().Open(t.Context(), shared, quota/layer7.MaxStreams+1).Close)
+	t.Cleanup(slowpeer.HangingRequests(0).Open(t.Context(), shared, quota/layer7.MaxStreams+1).Close)
 
 	// The control is that Envoy refuses the requests above the quota.
 	poll.Eventually(t, timeout, "the proxy to reset the heavy clients", func(context.Context) error {

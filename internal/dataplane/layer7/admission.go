@@ -83,8 +83,8 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 // measuredCapacity returns the connections in use, plus those that fit in the free memory. Unlike
 // Capacity, it accounts for requests that are larger than usual.
 func (l Load) measuredCapacity(used int) int {
-	// Slightly above this, Envoy refuses the requests of all tenants.
-	const usablePercent = 80
+	// Envoy sheds the load of all tenants from 78%. The difference absorbs the requests that arrive between two rounds.
+	const usablePercent = 70
 
 	if l.MemoryPercent == 0 {
 		return math.MaxInt

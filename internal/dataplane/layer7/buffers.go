@@ -27,11 +27,13 @@ const (
 	// The Server reports its long requests if its sockets hold more than reportSocketPercent, or if it uses
 	// more than reportPercent in total.
 	reportSocketPercent, reportPercent = 5, 50
+	// It also reports them if its heap grows by growthPercent within one round, because the first reports take a second.
+	growthPercent = 2
 	// bufferPercent is the total use up to which buffers may grow. The rest absorbs the growth between two rounds.
 	bufferPercent = 60
 	// minBufferPercent is available for buffers even if the configuration and the connections use more than that.
 	minBufferPercent = 8
-	// refusePercent is the total use above which a tenant whose connections are reset gets no new requests.
+	// refusePercent is the total use above which a tenant whose connections are reset gets no new requests or connections.
 	refusePercent = 65
 	// hiddenPercent is how much of the Server's socket memory may be missing from the socket table.
 	hiddenPercent = 5
@@ -69,12 +71,21 @@ type LongRequest struct {
 	// These are the addresses of the two sockets. Those of the backend are zero while the request has none.
 	ClientLocal, ClientRemote, BackendLocal, BackendRemote netip.AddrPort
 	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window.
-	Unsent   int64
-	Reported time.Time
+	Unsent int64
+	// HeaderBytes is the size of the request's headers, without compression.
+	HeaderBytes int64
+	Reported    time.Time
 }
 
 func (r *LongRequest) clientSide() connection  { return connection{r.ClientLocal, r.ClientRemote} }
 func (r *LongRequest) backendSide() connection { return connection{r.BackendLocal, r.BackendRemote} }
+
+// heapBytes estimates what the request holds beyond an ordinary one, for which the Server's capacity allows.
+// HTTP/2 lets a client send large headers in a few bytes.
+func (r *LongRequest) heapBytes() int64 {
+	const ordinaryHeaderBytes, copiesOfHeaders = 8 << 10, 4
+	return r.Unsent + copiesOfHeaders*max(r.HeaderBytes-ordinaryHeaderBytes, 0)
+}
 
 // serverSocket is a socket of the Server.
 type serverSocket struct {
@@ -108,6 +119,10 @@ type resetSocket struct {
 
 // bufferLimiter decides which transfers hold too much memory. It does no I/O.
 type bufferLimiter struct {
+	// hostLimit is the bytes that all TCP sockets of the host may hold. On a small host, it is the lower limit.
+	hostLimit int64
+	// heapPercent is from the last round.
+	heapPercent int
 	// reportUntil is when the Server can stop reporting its long requests.
 	reportUntil time.Time
 	// reset holds the sockets that the proxy has recently reset, and lastReset their tenants.
@@ -119,8 +134,8 @@ type bufferLimiter struct {
 	usage map[lb.TenantID]dataplane.BufferUsage
 }
 
-func newBufferLimiter() *bufferLimiter {
-	return &bufferLimiter{reset: map[connection]resetSocket{}, lastReset: map[lb.TenantID]time.Time{}}
+func newBufferLimiter(hostLimit int64) *bufferLimiter {
+	return &bufferLimiter{hostLimit: hostLimit, reset: map[connection]resetSocket{}, lastReset: map[lb.TenantID]time.Time{}}
 }
 
 // bufferVerdict is the result of one round.
@@ -132,7 +147,7 @@ type bufferVerdict struct {
 	broken []lb.ObjectRef
 	// memoryPercent is the part of its memory limit that the Server uses, with its sockets.
 	memoryPercent int
-	// refused holds the tenants that get no new requests.
+	// refused holds the tenants that get no new requests or connections.
 	refused map[lb.TenantID]bool
 	report  bool
 }
@@ -150,7 +165,11 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	socketBytes := max(visible+b.lingeringBytes(now), load.SocketBytes)
 	v.memoryPercent = int(100 * (heap + socketBytes) / load.MemoryLimit)
 
-	if socketBytes > percentOfLimit(reportSocketPercent) || v.memoryPercent > reportPercent {
+	// The kernel starts to restrict all sockets of the host at two thirds of its limit.
+	hostBudget := b.hostLimit * bufferPercent / 100
+	isGrowing := load.MemoryPercent >= b.heapPercent+growthPercent
+	b.heapPercent = load.MemoryPercent
+	if isGrowing || socketBytes > min(percentOfLimit(reportSocketPercent), hostBudget/2) || v.memoryPercent > reportPercent {
 		b.reportUntil = now.Add(reportTime)
 	}
 	v.report = now.Before(b.reportUntil)
@@ -167,7 +186,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	}
 	budget := max(percentOfLimit(bufferPercent)-max(otherHeap, 0), percentOfLimit(minBufferPercent))
 
-	v.ended = heaviestTransfers(transfers, budget)
+	v.ended = heaviestTransfers(transfers, min(budget, hostBudget))
 	for _, t := range v.ended {
 		b.lastReset[t.tenant] = now
 		for _, c := range t.resets {
@@ -265,8 +284,8 @@ func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, re
 			grouped[client.connection] = true
 			transfers = append(transfers, t)
 		}
-		t.bytes += r.Unsent
-		t.heap += r.Unsent
+		t.bytes += r.heapBytes()
+		t.heap += r.heapBytes()
 
 		backend, exists := sockets[r.backendSide()]
 		if exists && !grouped[backend.connection] {

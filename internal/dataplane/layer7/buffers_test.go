@@ -24,7 +24,7 @@ func newBufferScene() *bufferScene {
 	return &bufferScene{
 		load:    Load{MemoryLimit: 1000 * mebibyte},
 		sockets: map[connection]serverSocket{},
-		limiter: newBufferLimiter(),
+		limiter: newBufferLimiter(4000 * mebibyte),
 		now:     time.Now(),
 	}
 }
@@ -194,5 +194,28 @@ func TestManySmallTransfersCannotDisplaceNeighbor(t *testing.T) {
 	}
 	if clients, _ := countResets(v, small); clients == 0 {
 		t.Error("none of the small transfers is reset")
+	}
+}
+
+func TestTransfersStayBelowHostsLimitForTCP(t *testing.T) {
+	s := newBufferScene()
+	s.limiter.hostLimit = 400 * mebibyte
+	downloads := s.download(45, "a", "web", "198.51.100.1")
+	if clients, _ := countResets(s.round(), downloads); len(downloads)-clients != 18 {
+		t.Errorf("%d of %d downloads are reset, want 18 to remain", clients, len(downloads))
+	}
+}
+
+func TestLargeHeadersCountAsBuffers(t *testing.T) {
+	for headerBytes, wantResets := range map[int64]bool{4 << 10: false, 30 << 10: true} {
+		s := newBufferScene()
+		s.load.MemoryPercent = 62
+		s.add(3000, "a", "web", "198.51.100.1", 0, 0)
+		for i := range s.requests {
+			s.requests[i].HeaderBytes = headerBytes
+		}
+		if v := s.round(); (len(v.resets) > 0) != wantResets {
+			t.Errorf("got %d resets with headers of %d bytes", len(v.resets), headerBytes)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -188,7 +189,7 @@ type limiters struct {
 func (d *Dataplane) enforceLimits(ctx context.Context) {
 	l := &limiters{
 		connections: admission{perClient: d.o.ConnectionsPerClient},
-		buffers:     newBufferLimiter(),
+		buffers:     newBufferLimiter(int64(socketmem.HostLimit())),
 		requests:    newRequestLimiter(),
 		resetLog:    rate.Sometimes{Interval: 10 * time.Second},
 	}
@@ -270,7 +271,8 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 
 	for id := range buffers.refused {
 		refusal := verdict.refusals[id]
-		refusal.Requests = true
+		// Envoy keeps the headers of up to MaxStreams requests on a new connection, even if it then refuses them.
+		refusal.Requests, refusal.Connections = true, true
 		verdict.refusals[id] = refusal
 	}
 	settings.keepSharedListenersOpen(verdict.refusals)

@@ -61,8 +61,9 @@ func inlineHeaders() string {
 //
 // As its heap grows, Envoy first resets the complete HTTP/2 responses that clients do not read, which the
 // proxy cannot see. It then closes idle connections and the streams with the largest buffers, and
-// only then refuses work. The last threshold leaves room for memory outside the heap. A connection
-// with many HTTP/2 requests takes turns with the others.
+// only then refuses work. Refused HTTP/2 requests also hold memory until their clients read the responses, so
+// Envoy finally closes the HTTP/2 connections that send more. The last threshold leaves room for memory outside
+// the heap. A connection with many HTTP/2 requests takes turns with the others.
 //
 // Free parts of the heap count toward the memory limit, and sockets cannot use them. By default, they would
 // return to the system only while the heap is large.
@@ -205,6 +206,9 @@ const bootstrap = `{
         {"name": "memory_switch", "threshold": {"value": 1}}
       ]},
       {"name": "envoy.overload_actions.stop_accepting_connections", "triggers": [{"name": "heap", "threshold": {"value": 0.85}}]}
+    ],
+    "loadshed_points": [
+      {"name": "envoy.load_shed_points.http2_server_go_away_and_close_on_dispatch", "triggers": [{"name": "heap", "threshold": {"value": 0.88}}]}
     ]
   },
   "layered_runtime": {"layers": [

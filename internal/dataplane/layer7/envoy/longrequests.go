@@ -128,26 +128,26 @@ func (l *longRequests) recordHTTP(entry *datav3.HTTPAccessLogEntry) {
 		unsent(entry.GetRequest().GetRequestBodyBytes(), common.GetUpstreamWireBytesSent())
 
 	// A body that Envoy discards is never sent, but takes no memory.
-	l.record(common, common.GetRouteName(), min(bytes, 2*streamWindowBytes))
+	l.record(common, layer7.LongRequest{
+		Route:       parseRouteName(common.GetRouteName()),
+		Unsent:      min(bytes, 2*streamWindowBytes),
+		HeaderBytes: int64(entry.GetRequest().GetRequestHeadersBytes()),
+	})
 }
 
 func (l *longRequests) recordTCP(entry *datav3.TCPAccessLogEntry) {
 	common := entry.GetCommonProperties()
-	l.record(common, common.GetCustomTags()[routeTag], 0)
+	l.record(common, layer7.LongRequest{Route: parseRouteName(common.GetCustomTags()[routeTag])})
 }
 
-func (l *longRequests) record(entry *datav3.AccessLogCommon, route string, unsent int64) {
-	listener, _ := netip.ParseAddrPort(entry.GetCustomTags()[listenerTag]) // An invalid address matches no socket.
-	r := layer7.LongRequest{
-		Route:         parseRouteName(route),
-		Client:        parseSocketAddress(entry.GetDownstreamRemoteAddress()).Addr(),
-		ClientLocal:   listener,
-		ClientRemote:  parseSocketAddress(entry.GetDownstreamDirectRemoteAddress()),
-		BackendLocal:  parseSocketAddress(entry.GetUpstreamLocalAddress()),
-		BackendRemote: parseSocketAddress(entry.GetUpstreamRemoteAddress()),
-		Unsent:        unsent,
-		Reported:      time.Now(),
-	}
+// record adds the addresses in entry to r.
+func (l *longRequests) record(entry *datav3.AccessLogCommon, r layer7.LongRequest) {
+	r.Client = parseSocketAddress(entry.GetDownstreamRemoteAddress()).Addr()
+	r.ClientLocal, _ = netip.ParseAddrPort(entry.GetCustomTags()[listenerTag]) // An invalid address matches no socket.
+	r.ClientRemote = parseSocketAddress(entry.GetDownstreamDirectRemoteAddress())
+	r.BackendLocal = parseSocketAddress(entry.GetUpstreamLocalAddress())
+	r.BackendRemote = parseSocketAddress(entry.GetUpstreamRemoteAddress())
+	r.Reported = time.Now()
 	if !r.BackendLocal.IsValid() {
 		r.BackendRemote = netip.AddrPort{} // Envoy is still connecting.
 	}
