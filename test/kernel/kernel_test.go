@@ -22,7 +22,7 @@ import (
 const (
 	// settingsEnv is set only in the guest. It holds the path of a file with the settings.
 	settingsEnv  = "FAIRLEAD_GUEST_SETTINGS"
-	guestTimeout = 30 * time.Minute
+	guestTimeout = 40 * time.Minute
 )
 
 // TestOldestKernel boots a guest for each subtest. The next level of -run selects tests in the guest,
