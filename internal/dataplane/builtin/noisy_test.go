@@ -23,7 +23,6 @@ const (
 	noisyClient, quietClient = "127.0.66.1", "127.0.66.2"
 	targetAddress            = "127.0.1.1"
 	neighborConnections      = 20
-	socketLimit              = 32 << 20
 )
 
 func TestNoisyNeighbor(t *testing.T) {
@@ -75,14 +74,18 @@ func TestNoisyNeighbor(t *testing.T) {
 	})
 
 	// The relay is done with a short download when the client has sent its FIN, but the kernel is not.
-	for name, size := range map[string]int{"StalledDownloads": 1 << 30, "StalledDownloadsAfterClose": 1 << 20} {
-		t.Run(name, func(t *testing.T) { testStalledDownloads(t, size, socketLimit) })
-		t.Run(name+"Control", func(t *testing.T) { testStalledDownloads(t, size, math.MaxInt) })
+	// Recent kernels let a long one hold 36 MiB, which must be less than half of the limit to count as light.
+	for name, c := range map[string]struct{ size, socketLimit int }{
+		"StalledDownloads":           {size: 1 << 30, socketLimit: 80 << 20},
+		"StalledDownloadsAfterClose": {size: 1 << 20, socketLimit: 32 << 20},
+	} {
+		t.Run(name, func(t *testing.T) { testStalledDownloads(t, c.size, c.socketLimit, c.socketLimit) })
+		t.Run(name+"Control", func(t *testing.T) { testStalledDownloads(t, c.size, c.socketLimit, math.MaxInt) })
 	}
 }
 
 // testStalledDownloads expects the sockets to fit into socketLimit only if that is the data plane's limit.
-func testStalledDownloads(t *testing.T, size, limit int) {
+func testStalledDownloads(t *testing.T, size, socketLimit, limit int) {
 	const downloads = 40
 	port := freePort(t, targetAddress)
 	listenWith(t, "downloads", addrPort(targetAddress, port), func(c net.Conn) {
