@@ -59,6 +59,9 @@ func TestLayer2(t *testing.T) {
 			p.Hub.PauseTraffic()
 			defer p.Hub.ResumeTraffic()
 		}
+		// A restarted proxy waits 10 seconds for the hub, and then yields to a peer that still follows it. Peers
+		// believe that they do for up to 12 seconds into an outage.
+		time.Sleep(3 * time.Second)
 		e.keepsConnections(routes, func() {
 			e.must(owner.Kill())
 			e.must(owner.Start())
