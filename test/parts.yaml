@@ -156,7 +156,7 @@ long:
   tests: NoisyNeighbor
   covers: [internal/agent/aliases, internal/agent/syncer, internal/agent/source/gateway]
 - name: gateway-versions
-  about: The agent with older Gateway API CRDs, undecodable objects and failing watches
+  about: The agent with older and newer Gateway API CRDs, undecodable objects and failing watches
   needs: [kube]
   packages: [internal/agent]
   covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
@@ -269,6 +269,12 @@ long:
   packages: [test/cluster]
   tests: ExperimentalConformance
   covers: *gateway
+- name: conformance-newest
+  about: The suite's HTTP tests with the CRDs of the newest Gateway API
+  needs: [cluster-images, newest-gateway-api]
+  packages: [test/cluster]
+  tests: NewestCRDs
+  covers: [internal/kube/gatewayapi]
 - name: services
   about: Kubernetes' own LoadBalancer tests
   needs: [cluster-images, services-suite, dnsmasq]

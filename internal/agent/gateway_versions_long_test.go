@@ -3,10 +3,16 @@
 package agent_test
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/gateway-api/pkg/consts"
 )
 
@@ -51,4 +57,33 @@ func TestGatewayAPIChangesWhileAgentRuns(t *testing.T) {
 	for _, kind := range []string{"TCPRoute", "UDPRoute"} {
 		w.waitForStatus(w.add("v1", kind, w.namespace, "web", routeToWeb), "Accepted", "True", "Accepted")
 	}
+}
+
+func TestNewestGatewayAPI(t *testing.T) {
+	const newest = "v1.7.1"
+	w := newReleaseEnv(t, newest, "standard")
+	w.checkStandardKinds()
+	w.waitForFeatures("HTTPRouteRetry", "Mesh")
+
+	w.applyCRDs(newest, "experimental")
+	w.add("v1", "HTTPRoute", w.namespace, "cart", `{parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}`)
+	waitForForwarding := func(want bool) {
+		waitForOrigin(w.testEnv, &v1alpha1.RouteList{}, "HTTPRoute/cart", fmt.Sprint("forwarding ", want), func(r *v1alpha1.Route) bool {
+			return want == (r != nil && !translate.ServesNothing(r.Spec.VirtualHosts))
+		})
+	}
+	waitForForwarding(true)
+
+	// The Go types lack both fields, and ignoring either would admit clients that the owner has excluded.
+	const requireLogin = `[{"op": "add", "path": "/spec/listeners/0/filters", "value": {"requests": [
+		{"type": "ExternalAuth", "externalAuth": {"protocol": "HTTP", "http": {}, "backendRef": {"name": "login", "port": 80}}}]}}]`
+	w.eventually("a filter on the listener", func(ctx context.Context) error {
+		return w.tenant.api.Patch(ctx, w.gateway, client.RawPatch(types.JSONPatchType, []byte(requireLogin)), client.FieldValidation("Strict"))
+	})
+	w.waitForStatus(w.gateway, "Accepted", "False", "UnsupportedValue")
+	waitForForwarding(false)
+
+	internal := w.add("v1", "Gateway", w.namespace, "internal", `{gatewayClassName: fairlead,
+		addresses: [{routability: Cluster}], listeners: [{name: http, protocol: HTTP, port: 80}]}`)
+	w.waitForStatus(internal, "Accepted", "False", "Invalid")
 }

@@ -69,7 +69,7 @@ func dropLastApplied(o metav1.Object) {
 func shortenForeignAnnotations(o metav1.Object) {
 	annotations := o.GetAnnotations()
 	for key, value := range annotations {
-		isRead := strings.Contains(key, v1alpha1.GroupVersion.Group+"/") || key == gatewayapi.UnreadableAnnotation
+		isRead := strings.Contains(key, v1alpha1.GroupVersion.Group+"/") || gatewayapi.IsClientAnnotation(key)
 		if len(value) > maxUnreadValueBytes && !isRead {
 			annotations[key] = strings.Clone(value[:maxUnreadValueBytes])
 		}

@@ -11,7 +11,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -45,7 +44,7 @@ func TestTenantCacheKeepsOnlyAnnotationsInUse(t *testing.T) {
 			v1.LastAppliedConfigAnnotation:  c.lastApplied,
 			foreign:                         c.foreignRemained,
 			v1alpha1.AnnotationMultiCluster: len(large),
-			gatewayapi.UnreadableAnnotation: len(large),
+			"unknown fields":                len(large),
 		}
 		annotations := map[string]string{}
 		for key := range want {

@@ -3,7 +3,7 @@
 # "tenant". CONTRIBUTING.md shows how to use it. The commands are:
 #
 #   install                  install Fairlead in empty clusters
-#   prepare [CHANNEL]        enable Gateways, then create the standard or experimental CRDs and the GatewayClass
+#   prepare [CHANNEL]        enable Gateways, then create the standard, experimental or newest CRDs and the GatewayClass
 #   run [PATTERN [FLAG...]]  run the tests that match, and keep the suite's base resources
 #   reload                   restart Fairlead with bin/fairlead.tar and the current charts
 #   logs [LINES]             print the state of both clusters and the logs of all components
@@ -26,8 +26,8 @@ install() {
 
 prepare() {
   local crds=bin/conformance/crd feature=HTTPRoute
-  if [[ ${1:-standard} == experimental ]]; then
-    crds=bin/conformance/crd-experimental feature=HTTPRouteRetry
+  if [[ ${1:-standard} != standard ]]; then
+    crds=bin/conformance/crd-$1 feature=HTTPRouteRetry
   fi
   bash test/cluster/testdata/enable-ingress.sh --set "addresses={$range}"
   # The agent is already running, so it has to notice the CRDs.

@@ -105,7 +105,7 @@ var otherNames = sets.New(
 	"fairlead.dev/", "fairlead.dev/agent", "fairlead.dev/gateway", "fairlead.dev/edge", "probe.fairlead.dev/none",
 	"fairlead.dev/v1alpha1",
 	// Conditions and TLS options
-	"fairlead.dev/Programmed", "fairlead.dev/SettingsIgnored", "fairlead.dev/frontend-validation",
+	"fairlead.dev/Programmed", "fairlead.dev/SettingsIgnored",
 	// Token audiences
 	"traffic.fairlead.dev/", "traffic.fairlead.dev/proxies", "traffic.fairlead.dev/tenants",
 	// Cache indexes

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -78,14 +79,19 @@ func findKind(match func(kind) bool) kind {
 
 // WithConversion returns a copy of cfg whose clients can get, list, watch and update version v1 of a kind,
 // even if the API server has only an older one. Every request tries v1 first, so informers follow an
-// upgrade of the CRDs when they reconnect. Every object in a response fits its Go type; see UnreadableField.
+// upgrade of the CRDs when they reconnect. Every object in a response fits its Go type; see UnreadableField
+// and UnknownFields.
 func WithConversion(cfg *rest.Config) *rest.Config {
+	schemas := newSchemaReader(rest.CopyConfig(cfg))
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return &transport{next} })
+	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return &transport{next: next, schemas: schemas} })
 	return cfg
 }
 
-type transport struct{ next http.RoundTripper }
+type transport struct {
+	next    http.RoundTripper
+	schemas *schemaReader
+}
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }
@@ -97,7 +103,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return t.next.RoundTrip(r)
 	}
 
-	outdated := k.name == kindGateway // Its fields have changed within v1.
+	outdated := false
 	response, err := t.next.RoundTrip(r)
 	for _, version := range k.older {
 		if err != nil || response.StatusCode != http.StatusNotFound {
@@ -110,7 +116,13 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	if err == nil && response.StatusCode == http.StatusOK {
-		response.Body = &convertedBody{Closer: response.Body, source: newDecoder(response.Body), kind: k, outdated: outdated}
+		response.Body = &convertedBody{
+			Closer:   response.Body,
+			source:   newDecoder(response.Body),
+			kind:     k,
+			outdated: outdated,
+			schema:   sync.OnceValues(func() (*fieldSchema, error) { return t.schemas.read(r.Context(), k) }),
+		}
 		response.ContentLength = -1
 		response.Header.Del("Content-Length")
 	}

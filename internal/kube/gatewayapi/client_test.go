@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
@@ -81,7 +82,7 @@ func TestReplacedGatewayFieldsAreNotLost(t *testing.T) {
 	if spec.TLS == nil || spec.TLS.Backend.ClientCertificateRef.Name != "client" {
 		t.Errorf("got spec.tls %+v, want the client certificate", spec.TLS)
 	}
-	if spec.Listeners[1].TLS.Options[gatewayapi.OptionFrontendValidation] == "" {
-		t.Error("the listener has lost tls.frontendValidation")
+	if got := gatewayapi.UnknownFields(&list.Items[0]); !slices.Equal(got, []string{"spec.listeners[1].tls.frontendValidation"}) {
+		t.Errorf("got the unknown fields %q, want only tls.frontendValidation", got)
 	}
 }

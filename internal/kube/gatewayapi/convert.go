@@ -9,10 +9,6 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// OptionFrontendValidation appears in the tls.options of a listener that has tls.frontendValidation. The
-// Go type lacks that field of Gateway API 1.2 and 1.3, and ignoring it would admit every client.
-const OptionFrontendValidation = "fairlead.dev/frontend-validation"
-
 type object = map[string]any
 
 func newDecoder(r io.Reader) *json.Decoder {
@@ -26,9 +22,11 @@ type convertedBody struct {
 	io.Closer
 	source *json.Decoder
 	kind   kind
-	// outdated is true if the objects may have an older version or older fields.
+	// outdated is true if the objects have an older API version.
 	outdated bool
-	pending  bytes.Buffer
+	// schema reads the CRD only once, because the API server ends a watch when its schema changes.
+	schema  schemaFunc
+	pending bytes.Buffer
 }
 
 func (b *convertedBody) Read(p []byte) (int, error) {
@@ -87,7 +85,7 @@ func (b *convertedBody) convertDocument(document json.RawMessage) (json.RawMessa
 }
 
 func (b *convertedBody) convertObject(encoded json.RawMessage) (json.RawMessage, error) {
-	if !b.outdated && b.kind.decodes(encoded) {
+	if !b.outdated && b.kind.decodesCompletely(encoded) {
 		return encoded, nil
 	}
 
@@ -95,38 +93,81 @@ func (b *convertedBody) convertObject(encoded json.RawMessage) (json.RawMessage,
 	if err := newDecoder(bytes.NewReader(encoded)).Decode(&o); err != nil {
 		return nil, err
 	}
-	Convert(o)
+	if err := convert(o, b.schema); err != nil {
+		return nil, err
+	}
 	return json.Marshal(o)
 }
 
 func inGroup(apiVersion string) bool { return strings.HasPrefix(apiVersion, gwv1.GroupName+"/") }
 
-// Convert makes an object of Gateway API fit its Go type. See UnreadableField for what that can remove.
+// Convert makes a manifest of Gateway API fit its Go type. See UnreadableField and UnknownFields for what
+// that can remove. Every unknown field counts, because no schema is available.
 func Convert(o map[string]any) {
+	_ = convert(o, func() (*fieldSchema, error) { return nil, nil }) // Only reading the schema can fail.
+}
+
+// convert moves renamed fields to their place in the Go type. Nothing moves them back, because Fairlead
+// writes only the status.
+func convert(o object, schema schemaFunc) error {
 	apiVersion, _ := o["apiVersion"].(string)
 	k := findKind(func(k kind) bool { return k.name == o["kind"] })
 	if !inGroup(apiVersion) || k.name == "" {
-		return // such as the Status that ends a watch
+		return nil // such as the Status that ends a watch
 	}
 
 	o["apiVersion"] = currentAPIVersion
-	if spec, ok := o["spec"].(object); ok && k.name == kindGateway {
+	spec, _ := o["spec"].(object)
+	if k.name == kindGateway {
 		convertGatewaySpec(spec)
 	}
+	for _, rule := range objectsIn(spec["rules"]) {
+		if session, ok := rule["sessionPersistence"].(object); ok {
+			convertSessionPersistence(session)
+		}
+	}
+
 	k.makeReadable(o)
+	return k.markUnknown(o, schema)
 }
 
-// convertGatewaySpec handles the experimental fields that Gateway API 1.4 has replaced. Nothing converts
-// them back, because Fairlead writes only the status.
 func convertGatewaySpec(spec object) {
+	// Gateway API 1.4 has replaced this experimental field.
 	if backend := spec["backendTLS"]; backend != nil && spec["tls"] == nil {
 		spec["tls"] = object{"backend": backend}
+		delete(spec, "backendTLS")
 	}
-	for _, listener := range objectsIn(spec["listeners"]) {
-		tls, _ := listener["tls"].(object)
-		if tls["frontendValidation"] != nil {
-			tls["options"] = object{OptionFrontendValidation: "true"}
+	// Gateway API 1.7 defines an empty value as the implementation's default.
+	for _, address := range objectsIn(spec["addresses"]) {
+		if address["routability"] == "" {
+			delete(address, "routability")
 		}
+	}
+}
+
+// convertSessionPersistence handles the fields that Gateway API 1.7 has moved into "cookie" and "header".
+func convertSessionPersistence(session object) {
+	cookie, _ := session["cookie"].(object)
+	if lifetime := cookie["lifetimeType"]; lifetime != nil {
+		session["cookieConfig"] = object{"lifetimeType": lifetime}
+		delete(cookie, "lifetimeType")
+	}
+	if cookie["path"] == "/" {
+		delete(cookie, "path") // Fairlead's cookies have this path.
+	}
+
+	for _, key := range []string{"cookie", "header"} {
+		settings, _ := session[key].(object)
+		if name := settings["name"]; name != nil {
+			session["sessionName"] = name
+			delete(settings, "name")
+		}
+
+		// The remaining settings become unknown fields of the session, whose names say where they were.
+		for name, value := range settings {
+			session[key+"."+name] = value
+		}
+		delete(session, key)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package gatewayapi hides the differences between the supported releases of Gateway API. Its clients
-// present every kind as version v1, and an object that does not fit its Go type affects no other. An
-// Installation says what a cluster's CRDs allow.
+// present every kind as version v1, and mark an object that does not fit its Go type, so that it affects no
+// other and loses no field silently. An Installation says what a cluster's CRDs allow.
 package gatewayapi
 
 import (
@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// oldestRelease is the oldest supported release. The newest is that of the Go types.
-	oldestRelease = "1.2"
+	// These are the supported releases. The Go types are older than the newest, whose module needs a newer Go.
+	oldestRelease, newestRelease = "1.2", "1.7"
 	// currentVersion is the API version of the Go types.
 	currentVersion    = "v1"
 	currentAPIVersion = gwv1.GroupName + "/" + currentVersion

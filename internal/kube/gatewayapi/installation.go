@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/gateway-api/pkg/consts"
 )
 
 // Installation describes the Gateway API CRDs of a cluster.
@@ -74,7 +73,7 @@ func (i Installation) Unchanged(previous Installation) bool {
 // diagnose sets Problems and Warnings. It names one CRD of each unsupported release.
 func (i *Installation) diagnose() {
 	oldest := version.MustParseGeneric(oldestRelease)
-	newest := minorOf(consts.BundleVersion)
+	newest := version.MustParseGeneric(newestRelease)
 	remedy := fmt.Sprintf("Install the CRDs of Gateway API %s to %s.", oldest, newest)
 
 	reported := map[string]bool{}
@@ -101,7 +100,7 @@ func (i *Installation) diagnose() {
 			i.Warnings = append(i.Warnings, describe("has no API version that Fairlead can read, so it ignores these objects"))
 		case reported[d.release]:
 		case release == nil || tooOld || newest.LessThan(release):
-			i.Warnings = append(i.Warnings, describe("is not supported, so Fairlead may ignore some of its fields"))
+			i.Warnings = append(i.Warnings, describe("is not supported, so Fairlead refuses objects with fields that it does not know"))
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package gatewayapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,6 +33,7 @@ type fieldSchema struct {
 	Items      *fieldSchema
 	Required   []string
 	Enum       []any
+	Default    any
 }
 
 // readDefinition returns known, which may be nil, if the CRD has not changed.
@@ -119,15 +122,63 @@ func (i Installation) field(kind, path string) *fieldSchema {
 	if !i.Serves(kind) {
 		return nil
 	}
-	f := i.definitions[kind].schema
+	return i.definitions[kind].schema.lookUp(path).entry()
+}
+
+// lookUp returns the schema of the field at a path without indexes, or nil. Like the methods below, it
+// accepts a nil schema.
+func (f *fieldSchema) lookUp(path string) *fieldSchema {
 	for name := range strings.SplitSeq(path, ".") {
-		f = f.Properties[name]
 		if f == nil {
 			return nil
 		}
-		if f.Items != nil {
-			f = f.Items
-		}
+		f = f.entry().Properties[name]
 	}
 	return f
+}
+
+// entry returns the schema of the entries if f describes a list, and otherwise f.
+func (f *fieldSchema) entry() *fieldSchema {
+	if f != nil && f.Items != nil {
+		return f.Items
+	}
+	return f
+}
+
+// isDefault reports whether value is what the API server sets if a manifest omits the field.
+func (f *fieldSchema) isDefault(value any) bool {
+	if f == nil || f.Default == nil {
+		return false
+	}
+	got, gotErr := json.Marshal(value)
+	want, wantErr := json.Marshal(f.withDefaults(f.Default))
+	return gotErr == nil && wantErr == nil && bytes.Equal(got, want)
+}
+
+// withDefaults returns a copy of value in which every omitted field has its default.
+func (f *fieldSchema) withDefaults(value any) any {
+	if f == nil {
+		return value
+	}
+	switch value := value.(type) {
+	case []any:
+		entries := make([]any, len(value))
+		for i, entry := range value {
+			entries[i] = f.Items.withDefaults(entry)
+		}
+		return entries
+	case object:
+		fields := maps.Clone(value)
+		for name, property := range f.Properties {
+			field, isSet := value[name]
+			if !isSet {
+				field = property.Default
+			}
+			if field != nil {
+				fields[name] = property.withDefaults(field)
+			}
+		}
+		return fields
+	}
+	return value
 }

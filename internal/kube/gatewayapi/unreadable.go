@@ -14,27 +14,30 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
+	kjson "sigs.k8s.io/json"
 )
 
-// UnreadableAnnotation exists only in a client's copy of an object. The key is invalid on purpose: users cannot
+// unreadableAnnotation exists only in a client's copy of an object. The key is invalid on purpose: users cannot
 // set it, and the API server refuses to replace a spec with the incomplete one.
-const UnreadableAnnotation = "unreadable field"
+const unreadableAnnotation = "unreadable field"
 
 // unknownTime is the value that the CRDs use in their default conditions.
 const unknownTime = "1970-01-01T00:00:00Z"
 
 // UnreadableField returns the path of a field that o lacks because its value does not fit the Go type, or "".
 // The caller must refuse such an object, because the field may restrict access.
-func UnreadableField(o metav1.Object) string { return o.GetAnnotations()[UnreadableAnnotation] }
+func UnreadableField(o metav1.Object) string { return o.GetAnnotations()[unreadableAnnotation] }
 
-// decodes reports whether a typed client can read an object of kind k.
-func (k kind) decodes(encoded []byte) bool {
-	return utiljson.Unmarshal(encoded, reflect.New(k.goType).Interface()) == nil
+// decodesCompletely reports whether a typed client can read every field of an object of kind k.
+func (k kind) decodesCompletely(encoded []byte) bool {
+	unknown, err := kjson.UnmarshalStrict(encoded, reflect.New(k.goType).Interface(), kjson.DisallowUnknownFields)
+	return err == nil && len(unknown) == 0
 }
 
+// fits reports whether a typed client can read o, apart from unknown fields.
 func (k kind) fits(o any) bool {
 	encoded, err := json.Marshal(o)
-	return err == nil && k.decodes(encoded)
+	return err == nil && utiljson.Unmarshal(encoded, reflect.New(k.goType).Interface()) == nil
 }
 
 // makeReadable changes the values of o that do not fit the Go type. Other controllers write parts of the
@@ -52,12 +55,14 @@ func (k kind) makeReadable(o object) {
 			removed = append(removed, r.removed...)
 		}
 	}
-	if len(removed) == 0 {
-		return
+	if len(removed) > 0 {
+		annotate(o, unreadableAnnotation, removed[0])
 	}
+}
 
+func annotate(o object, key, value string) {
 	u := unstructured.Unstructured{Object: o}
-	annotations := map[string]string{UnreadableAnnotation: removed[0]}
+	annotations := map[string]string{key: value}
 	maps.Copy(annotations, u.GetAnnotations())
 	u.SetAnnotations(annotations)
 }

@@ -1,12 +1,15 @@
 package testkit
 
 import (
+	"archive/zip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"path"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -19,15 +22,23 @@ import (
 func ApplyGatewayAPI(ctx context.Context, cfg *rest.Config, release, channel string) error {
 	download := exec.CommandContext(ctx, "go", "mod", "download", "-json", "sigs.k8s.io/gateway-api@"+release)
 	download.Dir = os.TempDir() // Leave go.sum alone.
-	out, err := download.Output()
-	if err != nil {
-		return fmt.Errorf("downloading Gateway API %s: %w: %s", release, err, out)
+	// The command fails for a module that needs a newer Go, but only after it has saved the archive.
+	out, downloadErr := download.Output()
+	var module struct{ Zip string }
+	if err := json.Unmarshal(out, &module); err != nil || module.Zip == "" {
+		return fmt.Errorf("downloading Gateway API %s: %w: %s", release, errors.Join(downloadErr, err), out)
 	}
-	var module struct{ Dir string }
-	if err := json.Unmarshal(out, &module); err != nil {
+	archive, err := zip.OpenReader(module.Zip)
+	if err != nil {
 		return err
 	}
-	objects, err := readManifests(os.DirFS(filepath.Join(module.Dir, "config", "crd", channel)))
+	defer archive.Close()
+
+	crds, err := fs.Sub(archive, path.Join("sigs.k8s.io/gateway-api@"+release, "config/crd", channel))
+	if err != nil {
+		return err
+	}
+	objects, err := readManifests(crds)
 	if err != nil {
 		return err
 	}

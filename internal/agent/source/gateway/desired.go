@@ -134,7 +134,7 @@ func (g *gateway) publishedAddresses() (addresses []string) {
 // portBackends returns the backends of a TCP or UDP listener of next. The oldest route gets all traffic.
 // A backend without a selector refuses its share.
 func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backends []clusterv1.PortBackend) {
-	if len(l.routes) == 0 || l.closed != nil {
+	if len(l.routes) == 0 || l.invalid != nil || l.closed != nil {
 		return []clusterv1.PortBackend{{Weight: 1}}
 	}
 	g := l.parent.gateway

@@ -77,7 +77,7 @@ func convertAlone(rule gwv1.HTTPRouteRule) convertedRule {
 		model: newModel(&input{get: func(reference, client.Object) bool { return false }}, nil, nil),
 		route: &route{Object: &gwv1.HTTPRoute{}, kind: kindHTTP},
 	}
-	return b.convertRule(rule)
+	return b.convertRule(rule, nil)
 }
 
 func expectOnlyFailure(t *testing.T, setting string, got convertedRule) {

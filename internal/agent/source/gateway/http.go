@@ -21,7 +21,7 @@ func (b *binding) httpRules() (rules []v1alpha1.RouteRule) {
 	var served bool
 	var denials, others []string
 	for i, in := range b.route.rules {
-		result := b.convertRule(in)
+		result := b.convertRule(in, checkEntryKnown(b.route, rulesPath, i))
 		rules = append(rules, result.rules...)
 		served = served || result.served
 
@@ -54,9 +54,11 @@ type convertedRule struct {
 
 // convertRule returns one rule for each match. If the actions are unsupported, the rule still matches
 // and fails its requests, so that they do not bypass a filter through another rule. If a match is
-// invalid, translate.Unmatchable decides whether it can be omitted.
-func (b *binding) convertRule(in gwv1.HTTPRouteRule) (result convertedRule) {
+// invalid, translate.Unmatchable decides whether it can be omitted. unknownErr describes a field that
+// the Go type of the rule lacks.
+func (b *binding) convertRule(in gwv1.HTTPRouteRule, unknownErr error) (result convertedRule) {
 	actions, unsupportedErr := b.actions(in)
+	unsupportedErr = firstError(unknownErr, unsupportedErr)
 	matches := in.Matches
 	if len(matches) == 0 {
 		matches = []gwv1.HTTPRouteMatch{{}}

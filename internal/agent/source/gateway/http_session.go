@@ -42,7 +42,7 @@ func (b *binding) setSessionPersistence(rule *v1alpha1.RouteRule, in gwv1.HTTPRo
 	}
 
 	if !sessionNamePattern.MatchString(name) {
-		return errors.New(`sessionPersistence.sessionName can have only letters, digits, "_", "." and "-"; correct it`)
+		return errors.New(`the cookie's name in sessionPersistence can have only letters, digits, "_", "." and "-"; correct it`)
 	}
 	maxAge, err := cookieMaxAge(session)
 	if err != nil {
@@ -92,7 +92,7 @@ func cookieMaxAge(session *gwv1.SessionPersistence) (int32, error) {
 	config := ptr.Deref(session.CookieConfig, gwv1.CookieConfig{})
 	if ptr.Deref(config.LifetimeType, gwv1.SessionCookieLifetimeType) != gwv1.PermanentCookieLifetimeType {
 		return 0, errors.New("sessionPersistence.absoluteTimeout is not supported for session cookies; " +
-			"remove it, or set cookieConfig.lifetimeType to Permanent")
+			"remove it, or set the cookie's lifetimeType to Permanent")
 	}
 
 	lifetime, err := time.ParseDuration(string(*session.AbsoluteTimeout))

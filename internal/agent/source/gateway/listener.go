@@ -90,11 +90,14 @@ func (m *model) addListener(p *parent, spec gwv1.Listener) {
 	l.declared.ListenerReference = v1alpha1.ListenerReference{Port: spec.Port, Hostname: string(ptr.Deref(spec.Hostname, ""))}
 	p.listeners = append(p.listeners, l)
 
-	switch l.mode {
-	case "":
+	unknownErr := checkEntryKnown(p, listenersPath, len(p.listeners)-1)
+	switch {
+	case unknownErr != nil:
+		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "%v", unknownErr))
+	case l.mode == "":
 		l.reject(problemf(gwv1.ListenerReasonUnsupportedProtocol,
 			"protocol %s is not supported; use HTTP, HTTPS, TLS, TCP or UDP", spec.Protocol))
-	case clusterv1.ModeHTTPS:
+	case l.mode == clusterv1.ModeHTTPS:
 		m.configureTLS(l)
 	}
 	l.restrictKinds()

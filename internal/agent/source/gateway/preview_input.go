@@ -86,7 +86,6 @@ func decode(o *unstructured.Unstructured) (client.Object, error) {
 		if kind.GroupVersionKind().GroupKind() == o.GroupVersionKind().GroupKind() {
 			fields := o.DeepCopy().Object
 			gatewayapi.Convert(fields)
-			unstructured.RemoveNestedField(fields, "spec", "backendTLS") // Convert has copied it.
 			typed := kind.object.DeepCopyObject().(client.Object)
 			if field := gatewayapi.UnreadableField(&unstructured.Unstructured{Object: fields}); field != "" {
 				return typed, fmt.Errorf("the value of %s is out of range or has the wrong type", field)

@@ -6,7 +6,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
@@ -21,12 +20,6 @@ const caKey = "ca.crt"
 // configureTLS configures a listener with the protocol HTTPS or TLS.
 func (m *model) configureTLS(l *listener) {
 	tls := ptr.Deref(l.TLS, gwv1.ListenerTLSConfig{})
-	if tls.Options[gatewayapi.OptionFrontendValidation] != "" {
-		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue,
-			"tls.frontendValidation is not supported; remove this listener, install Gateway API 1.5 or later, and use spec.tls.frontend"))
-		return
-	}
-
 	policy, err := tlsPolicyOf(tls.Options)
 	if err != nil {
 		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "tls.options is invalid: %v", err))

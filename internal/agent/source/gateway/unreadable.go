@@ -1,20 +1,51 @@
 package gateway
 
 import (
+	"fmt"
+	"strings"
+
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
+// These are the lists whose entries are refused one by one if they have an unknown field.
+const (
+	listenersPath = "spec.listeners"
+	rulesPath     = "spec.rules"
+)
+
+// removeUnknown is the remedy for an unknown field, whose removal could open a route to everyone.
+const removeUnknown = "remove it, but first replace it with a RoutePolicy if it restricts access"
+
 // checkReadable returns a problem if the client had to remove a field from o. Such an object stays in the
-// model and refuses its traffic, which might otherwise reach a backend without its restrictions.
+// model and refuses its traffic, which might otherwise reach a backend without its restrictions. The caller
+// must also call checkEntryKnown for each listener, and for each rule of an HTTPRoute or GRPCRoute.
 func checkReadable[Reason ~string](reason Reason, kind string, o client.Object) *diagnostic.Problem {
-	field := gatewayapi.UnreadableField(o)
-	if field == "" {
-		return nil
+	if field := gatewayapi.UnreadableField(o); field != "" {
+		return problemf(reason, "the value of %s in %s %s is out of range or has the wrong type; correct it", field, kind, o.GetName())
 	}
-	return problemf(reason, "the value of %s in %s %s is out of range or has the wrong type; correct it", field, kind, o.GetName())
+
+	hasHTTPRules := kind == kindHTTP || kind == kindGRPC
+	for _, field := range gatewayapi.UnknownFields(o) {
+		isInEntry := strings.HasPrefix(field, listenersPath+"[") || hasHTTPRules && strings.HasPrefix(field, rulesPath+"[")
+		if !isInEntry {
+			return problemf(reason, "the field %s of %s %s is unknown to Fairlead; %s", field, kind, o.GetName(), removeUnknown)
+		}
+	}
+	return nil
+}
+
+// checkEntryKnown returns an error if the listener or rule with that index has an unknown field.
+func checkEntryKnown(o client.Object, listPath string, index int) error {
+	prefix := fmt.Sprintf("%s[%d].", listPath, index)
+	for _, path := range gatewayapi.UnknownFields(o) {
+		if field, found := strings.CutPrefix(path, prefix); found {
+			return fmt.Errorf("the field %s is unknown to Fairlead; %s", field, removeUnknown)
+		}
+	}
+	return nil
 }
 
 // checkGrantReadable returns a problem if a ReferenceGrant allows nothing.

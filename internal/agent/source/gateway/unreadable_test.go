@@ -126,3 +126,56 @@ func TestUnreadableReferenceGrantAllowsNothing(t *testing.T) {
 		}
 	})
 }
+
+// unknown returns the patch by which package gatewayapi marks an object with a field that the Go type lacks.
+func unknown(path string) string {
+	return `metadata: {annotations: {"unknown fields": "` + path + `"}}`
+}
+
+func TestUnknownFieldRefusesItsGateway(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, unknown("spec.addresses[0].routability"))
+		s.expectGateway("Accepted", "False/Invalid", "spec.addresses[0].routability")
+		s.expectForwarding(false)
+	})
+}
+
+func TestUnknownFieldRefusesOnlyItsListener(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {listeners: [{name: http, protocol: HTTP, port: 80}, {name: tcp, protocol: TCP, port: 5432}]}`)
+		idle := s.loadBalancer().Spec.Ports
+		s.create(&gwv1.TCPRoute{}, "db", `spec: {parentRefs: [{name: edge}], rules: [{`+webBackend+`}]}`)
+
+		s.patch(s.gateway, unknown("spec.listeners[1].filters"))
+		s.refresh(s.gateway)
+		s.expectCondition(s.gateway.Status.Listeners[1].Conditions, "Accepted", "False/UnsupportedValue", []string{"field filters"})
+		s.expectForwarding(true)
+		if got := s.loadBalancer().Spec.Ports; !reflect.DeepEqual(got, idle) {
+			s.Errorf("got the ports %+v, want %+v, as without the TCPRoute", got, idle)
+		}
+
+		s.patch(s.gateway, unknown("spec.listeners[0].filters"))
+		s.expectForwarding(false)
+	})
+}
+
+func TestUnknownFieldRefusesOnlyItsRule(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.route, `spec: {rules: [{`+webBackend+`}, {matches: [{path: {value: /admin}}], `+webBackend+`}]}`)
+		s.patch(s.route, unknown("spec.rules[1].login"))
+
+		s.expectRoute("PartiallyInvalid", "True/UnsupportedValue", "spec.rules[1]", "field login")
+		rules := s.servedRoute().Spec.VirtualHosts[0].Rules
+		if len(rules) != 2 {
+			s.Fatalf("got the rules %+v, want two", rules)
+		}
+		for _, rule := range rules {
+			if isServed, isAdmin := rule.Backend != "", rule.Path.Value == "/admin"; isServed == isAdmin {
+				s.Errorf("got the rule %+v, want a backend for all but /admin", rule)
+			}
+		}
+	})
+}
