@@ -22,8 +22,8 @@ externalLoadBalancer:
   loadBalancerClass: ""
   annotations: {}
   labels: {}
-  # Whether the load balancer keeps the clients' source addresses: Preserved or Hidden. By default, it is
-  # Preserved if the Service's status has only IP addresses with ipMode VIP.
+  # Whether the load balancer keeps the clients' source addresses: Preserved or Hidden. Unless it is
+  # Preserved or proxyProtocol is set, an allow list refuses all clients.
   clientAddress: ""
   # For Ingresses and Gateways: the annotations that make the load balancer send a PROXY protocol header,
   # and the CIDRs from which it connects, as {annotations: {...}, trustedProxies: [...]}.

@@ -10,7 +10,6 @@ externalLoadBalancer:
     # The second attribute keeps the open connections of a draining proxy.
     service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: >-
       preserve_client_ip.enabled=true,target_health_state.unhealthy.connection_termination.enabled=false
-  # The status has a hostname, so Fairlead would assume Hidden.
   clientAddress: Preserved
   # Two failed checks take 20 seconds. The rest is a margin.
   deregistrationSeconds: 60

@@ -7,7 +7,7 @@ externalLoadBalancer:
     load-balancer.hetzner.cloud/disable-private-ingress: "true"
     # A subnet of the network that has no servers.
     load-balancer.hetzner.cloud/private-subnet-ip-range: 10.0.255.0/24
-  # The status has IP addresses, but the load balancer connects from its own.
+  # The load balancer connects from its own address.
   clientAddress: Hidden
   proxyProtocol:
     annotations:

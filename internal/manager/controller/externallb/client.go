@@ -31,6 +31,8 @@ const (
 	clientPending = "the external load balancer has no address yet"
 	clientHidden  = "the external load balancer hides it; ask the hub administrator for one that preserves it " +
 		"(the AddressPool's clientAddress) or, for HTTP, a new one with proxyProtocol"
+	clientUndeclared = "the external load balancer may hide it; ask the hub administrator to set the AddressPool's " +
+		"externalLoadBalancer.clientAddress to Preserved if it does not"
 	clientMasqueraded = "the hub's Service does not have externalTrafficPolicy Local; ask the hub administrator to find what changes it"
 	clientNoHeader    = "the hub's Service lacks its PROXY protocol annotations; ask the hub administrator to find what changes them"
 	clientForgeable   = "%s could forge it; ask the hub administrator to narrow the AddressPool's proxyProtocol.trustedProxies"
@@ -112,24 +114,19 @@ func (c *clientChecker) describe(
 	return nil
 }
 
-// whySourceIsHidden returns "" if packets have the client's source address.
+// whySourceIsHidden returns "" if packets have the client's source address. Only the administrator can say so.
+// The Service's status cannot, because the API server adds ipMode VIP to every IP address that lacks a mode.
+// A wrong guess would make an allow list with the load balancer's network admit everyone.
 func whySourceIsHidden(settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service) string {
-	isProxied := func(in corev1.LoadBalancerIngress) bool {
-		return in.IP == "" || in.IPMode != nil && *in.IPMode != corev1.LoadBalancerIPModeVIP
-	}
-	ingress := service.Status.LoadBalancer.Ingress
-
 	switch {
 	case service.Spec.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal:
 		return clientMasqueraded
 	case settings.ClientAddress == v1alpha1.ClientAddressPreserved:
 		return ""
-	case settings.ClientAddress == v1alpha1.ClientAddressHidden || slices.ContainsFunc(ingress, isProxied):
+	case settings.ClientAddress == v1alpha1.ClientAddressHidden:
 		return clientHidden
-	case len(ingress) == 0:
-		return clientPending
 	}
-	return ""
+	return clientUndeclared
 }
 
 // whyHeaderIsForgeable returns "" if only the load balancer can send a PROXY header. The traffic policy does

@@ -26,10 +26,7 @@ func TestSourceAddressIsKnownOnlyIfPreserved(t *testing.T) {
 		ingress ingress
 		want    string
 	}{
-		"VIP":                {"", "Local", ingress{{IP: "192.0.2.1"}}, ""},
-		"proxy":              {"", "Local", ingress{{IP: "192.0.2.1", IPMode: new(corev1.LoadBalancerIPModeProxy)}}, clientHidden},
-		"hostname":           {"", "Local", ingress{{Hostname: "lb.test"}}, clientHidden},
-		"pending":            {"", "Local", nil, clientPending},
+		"undeclared":         {"", "Local", ingress{{IP: "192.0.2.1", IPMode: new(corev1.LoadBalancerIPModeVIP)}}, clientUndeclared},
 		"declared preserved": {"Preserved", "Local", ingress{{Hostname: "lb.test"}}, ""},
 		"declared hidden":    {"Hidden", "Local", ingress{{IP: "192.0.2.1"}}, clientHidden},
 		"changed policy":     {"Preserved", "Cluster", ingress{{IP: "192.0.2.1"}}, clientMasqueraded},
