@@ -93,6 +93,8 @@ spec:
           requests: {cpu: 100m, memory: 256Mi}
         securityContext:
           runAsUser: 0
+          # Only this group and Envoy's can connect through tunnels. The kubelet's probes have the group 0.
+          runAsGroup: 65528
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           # NET_ADMIN manages rules and addresses, NET_RAW announces addresses and resets connections,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/health"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/tunnels"
@@ -62,11 +63,12 @@ func (o *ProxyOptions) newTunnels(checker *health.Checker, m *monitor.Monitor, r
 		Interrupted: o.Tunnel.isUserspace() || deviceErr != nil,
 		NewServer: func(changed func()) tunnels.Server {
 			return tunnelserver.New(tunnelserver.Options{
-				Name:       tunnelDevice,
-				Userspace:  o.Tunnel.isUserspace(),
-				Logger:     o.Logger,
-				Registerer: registry,
-				Changed:    changed,
+				Name:            tunnelDevice,
+				Userspace:       o.Tunnel.isUserspace(),
+				DataplaneGroups: []uint32{envoy.UserID},
+				Logger:          o.Logger,
+				Registerer:      registry,
+				Changed:         changed,
 			})
 		},
 		Recheck:      checker.Recheck,

@@ -73,9 +73,12 @@ const (
 // tells administrators to reserve them.
 const (
 	// ConntrackMarkMain, under ConntrackMarkMask, identifies the connections of the main table. The other
-	// bits are private to the nftables data plane.
+	// bits belong to the nftables data plane.
 	ConntrackMarkMain = 0x1b000000
 	ConntrackMarkMask = 0xff000000
+	// ConntrackMarkDelegated is the one of those bits that other tables read. The connection's target is a node
+	// port on this host, so kube-proxy chooses its final destination.
+	ConntrackMarkDelegated = 1 << 19
 	// ConntrackMarkKubeProxy identifies a connection to a load balancer that kube-proxy on this host serves.
 	ConntrackMarkKubeProxy = 0x1c000000
 

@@ -34,7 +34,7 @@ const (
 	markHashFlow mark = 0
 	// markDelegated means that the target is a node port on this host, so kube-proxy performs the
 	// DNAT.
-	markDelegated mark = 1 << 19
+	markDelegated mark = netfilter.ConntrackMarkDelegated
 	// markTargetFailed means that the target is unhealthy, removed or draining. The connection continues,
 	// but a new one from the same port must not use its entry.
 	markTargetFailed mark = 1 << 18

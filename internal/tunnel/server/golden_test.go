@@ -17,7 +17,7 @@ func TestTablesMatchGolden(t *testing.T) {
 	host := network.Namespace("host")
 
 	const device = "fairlead-tunnel"
-	r := newRules(device)
+	r := newRules(device, []uint32{65528, 65529})
 	t.Cleanup(r.close)
 	config := tunnel.ServerConfig{
 		AliasRange: netip.MustParsePrefix("240.0.0.0/4"),

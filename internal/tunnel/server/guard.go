@@ -17,7 +17,7 @@ type guard struct {
 	exists bool
 }
 
-func (g *guard) ensure(device string, families []family) error {
+func (g *guard) ensure(device string, families []family, groups []uint32) error {
 	if g.exists {
 		return nil
 	}
@@ -35,10 +35,13 @@ func (g *guard) ensure(device string, families []family) error {
 	forward := nft.FilterChain("only_load_balancers", unix.NF_INET_FORWARD, netfilter.PriorityTunnelForward+1)
 	forward.Add(nft.OutputName().Is(name...), isForeign(), nft.Drop())
 
+	send := nft.FilterChain("only_proxies", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelLeave+1)
+	send.Add(nft.OutputName().Is(name...), nft.HasState(nft.StateNew), isFromOtherGroup(groups), isForeign(), nft.Drop())
+
 	var b nl.Batch
 	table := nft.Table{Family: unix.NFPROTO_INET, Name: device + "-guard"}
 	table.DeleteIfExists(&b)
-	table.CreateOwned(&b, nil, []nft.Chain{replies, forward})
+	table.CreateOwned(&b, nil, []nft.Chain{replies, forward, send})
 	if err := g.conn.Commit(&b); err != nil {
 		return fmt.Errorf("writing nftables table %s: %w", table, err)
 	}

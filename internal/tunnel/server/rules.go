@@ -58,10 +58,20 @@ func (f family) isPortUnreachable() nft.Rule {
 		nft.HasState(nft.StateRelated), nft.IsReply())
 }
 
-// isForeign matches the connections that belong to no load balancer.
+// isForeign matches the connections whose destination no load balancer has chosen. That includes those that a
+// load balancer has passed to a node port, because the Service behind it can have any alias as its endpoint.
 func isForeign() nft.Rule {
-	mark := nft.ConntrackMark().Masked(nft.Host32(netfilter.ConntrackMarkMask)...)
+	mark := nft.ConntrackMark().Masked(nft.Host32(netfilter.ConntrackMarkMask | netfilter.ConntrackMarkDelegated)...)
 	return mark.IsNot(nft.Host32(netfilter.ConntrackMarkMain)...)
+}
+
+// isFromOtherGroup matches the packets of local processes that are in none of the groups. The kubelet and the
+// container runtime connect to any address that the author of a Pod names in a probe or an image.
+func isFromOtherGroup(groups []uint32) (match nft.Rule) {
+	for _, group := range groups {
+		match = nft.Join(match, nft.SocketGroup().IsNot(nft.Host32(group)...))
+	}
+	return match
 }
 
 func interfaceName(name string) []byte {
@@ -80,6 +90,8 @@ type rules struct {
 	table    nft.Table
 	families []family
 	guard    guard
+	// groups holds the GIDs of the local processes that may connect to aliases.
+	groups []uint32
 
 	// verifier is nil unless the table is intact, and was written for address and aliases.
 	verifier *nft.Verifier
@@ -89,8 +101,9 @@ type rules struct {
 	lanes map[netip.Prefix]int
 }
 
-func newRules(name string) *rules {
+func newRules(name string, groups []uint32) *rules {
 	return &rules{
+		groups:   groups,
 		table:    nft.Table{Family: unix.NFPROTO_INET, Name: name},
 		families: []family{newFamily(nft.IPv4(), tunneladdr.IPv4, 3, 3), newFamily(nft.IPv6(), tunneladdr.IPv6, 1, 4)},
 	}
@@ -134,6 +147,7 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	choose := nft.NATChain("choose_lane", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelSNAT)
 	choose.Add(nft.OutputName().IsNot(name...), nft.Accept())
 	choose.Add(nft.HasStatus(nft.StatusDNAT), isForeign(), drop)
+	choose.Add(isFromOtherGroup(r.groups), isForeign(), drop)
 	choose.Add(isPing(v4.Destination()), v4.SNAT(nft.Constant(config.Address.AsSlice()...)))
 
 	// WireGuard selects a peer by destination. Conntrack never sees the lane there.
@@ -271,7 +285,7 @@ func (r *rules) modified() bool {
 
 // ensure replaces the table unless it is intact and has the right addresses.
 func (r *rules) ensure(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
-	if err := r.guard.ensure(r.table.Name, r.families); err != nil {
+	if err := r.guard.ensure(r.table.Name, r.families, r.groups); err != nil {
 		return err
 	}
 	current := r.verifier != nil && r.address == config.Address && r.aliases == config.AliasRange

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -40,9 +41,12 @@ type Options struct {
 	// Name is the name of the device and of the nftables table. The default is "fairlead-tunnel".
 	Name string
 	// Userspace selects wireguard-go instead of the kernel's WireGuard.
-	Userspace  bool
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
+	Userspace bool
+	// DataplaneGroups holds the GIDs of other processes that may connect to aliases, such as Envoy's. The
+	// primary group of this process always may.
+	DataplaneGroups []uint32
+	Logger          *slog.Logger
+	Registerer      prometheus.Registerer
 	// Changed is called when the result of Unreachable or Err changes. It must not block.
 	Changed func()
 }
@@ -77,7 +81,7 @@ func New(options Options) *Server {
 	metrics := promauto.With(options.Registerer)
 	return &Server{
 		options: options,
-		rules:   newRules(options.Name),
+		rules:   newRules(options.Name, append([]uint32{uint32(os.Getegid())}, options.DataplaneGroups...)),
 		failovers: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_proxy_tunnel_failovers_total",
 			Help: "Times that a tenant's new connections left a connector that had stopped answering.",

@@ -30,6 +30,8 @@ import (
 
 const echoPort, resetPort, closedPort, timeout = 80, 81, 82, time.Minute
 
+const dataplaneGroup = 20000
+
 // lab has a server, two connectors and a target in one network namespace.
 type lab struct {
 	*testing.T
@@ -135,7 +137,7 @@ func (l *lab) start(run func(context.Context) error) (stop func()) {
 // startServer uses the kernel's WireGuard if there is one.
 func (l *lab) startServer() {
 	_, err := os.Stat("/sys/module/wireguard")
-	l.server = server.New(server.Options{Userspace: err != nil})
+	l.server = server.New(server.Options{Userspace: err != nil, DataplaneGroups: []uint32{dataplaneGroup}})
 	l.must(l.server.Configure(l.config))
 	l.stopServer = l.start(l.server.Run)
 }
@@ -316,9 +318,11 @@ func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
 		client.Route("0.0.0.0/0", "10.1.0.1")
 		l.must(network.Err())
 		l.shell(`nft 'table ip lb { chain prerouting { type nat hook prerouting priority -102;
-			ip daddr 10.2.0.1 ct mark set 0x1b000001; ip daddr 10.2.0.0/24 dnat to 240.1.0.2; }; }'`)
+			ip daddr 10.2.0.1 ct mark set 0x1b000001; ip daddr 10.2.0.3 ct mark set 0x1b080001;
+			ip daddr 10.2.0.0/24 dnat to 240.1.0.2; }; }'`)
 
-		for _, address := range []string{"10.2.0.2:80", "240.1.0.2:80", "240.0.0.2:80"} {
+		// 10.2.0.2 stands for a Service of the hub, and 10.2.0.3 for a load balancer that targets its node port.
+		for _, address := range []string{"10.2.0.2:80", "10.2.0.3:80", "240.1.0.2:80", "240.0.0.2:80"} {
 			if _, err := client.Dial(l.Context(), net.Dialer{Timeout: 300 * time.Millisecond}, "tcp", address); err == nil {
 				l.Errorf("a neighbor reached %s", address)
 			}
@@ -336,6 +340,27 @@ func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
 				l.must(c.Close())
 			}
 			l.connectors[lane].Drain(l.Context())
+		}
+	})
+}
+
+func TestOnlyProxiesConnectFromTheHost(t *testing.T) {
+	inLab(t, func(l *lab) {
+		connects := func(group uint32, alias netip.Addr, limit time.Duration) bool {
+			ctx, cancel := context.WithTimeout(l.Context(), limit)
+			defer cancel()
+			client := exec.CommandContext(ctx, "bash", "-c", "exec 3<>/dev/tcp/"+alias.String()+"/80")
+			client.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Gid: group}}
+			return client.Run() == nil
+		}
+
+		for _, alias := range l.aliases {
+			if !connects(dataplaneGroup, alias, timeout) {
+				l.Errorf("the data plane cannot connect to %s", alias)
+			}
+			if connects(dataplaneGroup+1, alias, time.Second) {
+				l.Errorf("a root process of another group has connected to %s", alias)
+			}
 		}
 	})
 }

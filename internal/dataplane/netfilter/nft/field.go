@@ -112,6 +112,10 @@ func TransportProtocol() Field { return metadata(expr.MetaKeyL4PROTO, 1) }
 // InputInterface is `iif`. It is 0 for the packets that this host sends.
 func InputInterface() Field { return metadata(expr.MetaKeyIIF, 4) }
 
+// SocketGroup is `meta skgid`, the GID of the process that created the packet's socket. A rule with it never
+// matches a forwarded packet.
+func SocketGroup() Field { return metadata(expr.MetaKeySKGID, 4) }
+
 // InputName is `iifname`, padded with zeros.
 func InputName() Field { return metadata(expr.MetaKeyIIFNAME, unix.IFNAMSIZ) }
 
