@@ -321,8 +321,8 @@ long:
   about: cert-manager and external-dns
   needs: [cluster-images, neighbors, pebble, named, openssl, curl]
   packages: [test/cluster]
-  tests: CertManager|ExternalDNS
-  covers: [internal/agent/source/ingress, hack/thirdparty/neighbors]
+  tests: CertManager|ExternalDNS|TenantCertificate
+  covers: [internal/agent/source/ingress, internal/proxy/certificates, hack/thirdparty/neighbors]
 
 # Cluster API, providers and bootstrap
 - name: capi

@@ -14,6 +14,8 @@ const (
 	acmeSolverImage = "test.invalid/acmesolver:1"
 	// acmeNameserver is the DNS server that Pebble and cert-manager's self check use.
 	acmeNameserver = "127.0.0.1:8053"
+	// retryUntilStarted makes curl wait for a server.
+	retryUntilStarted = "--retry 60 --retry-delay 1 --retry-connrefused"
 	// echoResponse is a part of each response of the Deployment "web".
 	echoResponse = `"kubeadm"`
 )
@@ -127,6 +129,15 @@ func (e env) waitForCertificate(from cluster.Host, s acmeSite, secret, want stri
 // the root certificate.
 func (e env) startPebble() (root string) {
 	e.t.Helper()
+	startOnClient(e.t, "Pebble's DNS server", "pebble-challtestsrv", "-dns01", acmeNameserver, "-management", "127.0.0.1:8055",
+		"-defaultIPv4=", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
+	e.on(client, "curl -sS "+retryUntilStarted+" http://127.0.0.1:8055/")
+	return e.startPebbleWithDNS(acmeNameserver)
+}
+
+// startPebbleWithDNS is like startPebble, for a DNS server that is already running.
+func (e env) startPebbleWithDNS(nameserver string) (root string) {
+	e.t.Helper()
 	dir := e.t.TempDir()
 	e.on(client, "cd "+dir+`
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout api.key -out api.crt \
@@ -134,15 +145,10 @@ func (e env) startPebble() (root string) {
 		echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
 			"certificate": "api.crt", "privateKey": "api.key", "httpPort": 80}}' >pebble.json`)
 
-	startOnClient(e.t, "Pebble's DNS server", "pebble-challtestsrv", "-dns01", acmeNameserver, "-management", "127.0.0.1:8055",
-		"-defaultIPv4=", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
 	startOnClient(e.t, "Pebble", "env", "-C", dir, "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0",
-		"pebble", "-config", "pebble.json", "-dnsserver", acmeNameserver)
+		"pebble", "-config", "pebble.json", "-dnsserver", nameserver)
 
-	e.on(client, "cd "+dir+`
-		retry="--retry 60 --retry-delay 1 --retry-connrefused"
-		curl -fsS $retry --cacert api.crt -o root.crt https://127.0.0.1:15000/roots/0
-		curl -sS $retry http://127.0.0.1:8055/`)
+	e.on(client, "cd "+dir+" && curl -fsS "+retryUntilStarted+" --cacert api.crt -o root.crt https://127.0.0.1:15000/roots/0")
 	return filepath.Join(dir, "root.crt")
 }
 

@@ -34,18 +34,23 @@ func setupNeighbors(t *testing.T) env {
 	}
 	hub.kubectl("-n fairlead-hosts wait daemonset/fairlead-envoy --for=jsonpath='{.status.numberReady}'=1 --timeout=2m")
 
-	tenant.kubectl("apply --server-side -f %s/crd", neighborsDir)
-	tenant.eventually("the CRDs are established", func() error {
-		// kubectl fails instead of waiting if a CRD has no conditions yet.
-		_, err := tenant.tryKubectl("wait crd --all --for=condition=Established --timeout=30s")
-		return err
-	})
+	tenant.installNeighborCRDs()
 	tenant.kubectl(neighborsGatewayClass)
 	tenant.kubectl("wait gatewayclass/fairlead --for=condition=Accepted --timeout=2m")
 
 	tenant.kubectl("expose deployment web --name shop --port 80 --target-port http")
 	t.Cleanup(func() { tenant.kubectl("delete service shop") })
 	return tenant
+}
+
+func (e env) installNeighborCRDs() {
+	e.t.Helper()
+	e.kubectl("apply --server-side -f %s/crd", neighborsDir)
+	e.eventually("the CRDs are established", func() error {
+		// kubectl fails instead of waiting if a CRD has no conditions yet.
+		_, err := e.tryKubectl("wait crd --all --for=condition=Established --timeout=30s")
+		return err
+	})
 }
 
 // tryKubectl is like kubectl, but returns its error.

@@ -6,7 +6,8 @@ import (
 )
 
 // DefaultCertificateSecret is the Secret of type kubernetes.io/tls in the system namespace that
-// proxies use for hostnames without a certificate of their own.
+// proxies use for hostnames without a certificate of their own. A Secret with this name in a Tenant's
+// namespace replaces it for that Tenant, whose agent cannot read it.
 const DefaultCertificateSecret = "fairlead-default-certificate"
 
 // GatewayController is the spec.controllerName of the GatewayClasses that agents serve.

@@ -36,6 +36,11 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [routecertificates]
   verbs: [list, watch]
+# Watch the Tenant's own default certificate.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [list, watch]
+  resourceNames: [fairlead-default-certificate]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -142,9 +142,11 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 
 // missingCertificates returns one problem for each Route with a host that lacks the expected default certificate.
 func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
-	var defaultLeaf *x509.Certificate
-	if c := config.Certificates[lb.DefaultCertificate()]; c != nil && c.Parsed != nil {
-		defaultLeaf = c.Parsed.Leaf
+	leafOf := func(id lb.CertificateID) *x509.Certificate {
+		if c := config.Certificates[id]; c != nil && c.Parsed != nil {
+			return c.Parsed.Leaf
+		}
+		return nil
 	}
 
 	reported := map[lb.ObjectRef]bool{}
@@ -153,7 +155,7 @@ func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachm
 			continue
 		}
 		for _, a := range attached[l.ID] {
-			if p := lb.MissingCertificate(a, l.Hosts, defaultLeaf); p != nil && !reported[p.Object] {
+			if p := lb.MissingCertificate(a, l.Hosts, leafOf); p != nil && !reported[p.Object] {
 				reported[p.Object] = true
 				problems = append(problems, *p)
 			}

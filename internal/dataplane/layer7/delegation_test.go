@@ -3,6 +3,7 @@ package layer7
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"slices"
 	"testing"
 
@@ -149,4 +150,26 @@ func TestOlderAliasDoesNotHideDenials(t *testing.T) {
 	b.Set(route(t, "a/3", `[{hostnames: [z.example.com], rules: [{path: {type: Prefix, value: /admin}}]}]`))
 
 	expectHosts(t, b, "x.a.lb.test [default]: /admin>503 />a/2", "z.example.com [default]: /admin>503")
+}
+
+func TestTenantsDefaultCertificateServesOnlyItsOwnHostnames(t *testing.T) {
+	own := lb.DefaultCertificateOf("a")
+	b := sharedHub()
+	b.Set(route(t, "a/1", `[{hostnames: [x.a.lb.test]}]`))
+	b.Set(route(t, "b/1", `[{hostnames: [x.b.lb.test], certificate: `+own.Name+`}]`))
+	compiler := testCompiler(lb.AllFeatures)
+	certificates := map[lb.CertificateID]*Certificate{lb.DefaultCertificate(): {}}
+	expect := func(want ...string) {
+		t.Helper()
+		config, _ := compiler.compile(compileInput{config: b.Config(), certificates: maps.Clone(certificates), certificatesChanged: true})
+		if got := describe(config); !slices.Equal(got, want) {
+			t.Errorf("got the hosts %q, want %q", got, want)
+		}
+	}
+
+	expect("x.a.lb.test [default]:", "x.b.lb.test [default]:")
+	certificates[own] = &Certificate{}
+	expect("x.a.lb.test [default.a]:", "x.b.lb.test [default]:")
+	delete(certificates, own)
+	expect("x.a.lb.test [default]:", "x.b.lb.test [default]:")
 }

@@ -5,7 +5,28 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 )
+
+// tenantDefaultPrefix precedes the tenant in the name of its default certificate.
+const tenantDefaultPrefix = "default."
+
+// DefaultCertificateOf identifies the certificate that replaces DefaultCertificate for one tenant. The hub holds
+// it on the tenant's behalf. The ID has no Tenant, so that no Route can name it, for example as a client certificate.
+func DefaultCertificateOf(tenant TenantID) CertificateID {
+	return CertificateID{Name: tenantDefaultPrefix + string(tenant)}
+}
+
+// IsDefault reports whether id is DefaultCertificate, or a result of DefaultCertificateOf.
+func (id CertificateID) IsDefault() bool { return id.Tenant == "" && id.Name != "" }
+
+// Namespace returns the tenant whose namespace holds the certificate, or "" for DefaultCertificate.
+func (id CertificateID) Namespace() TenantID {
+	if tenant, found := strings.CutPrefix(id.Name, tenantDefaultPrefix); found && id.IsDefault() {
+		return TenantID(tenant)
+	}
+	return id.Tenant
+}
 
 // DefaultCertificateScope selects the hosts of a Route that can use the hub's default certificate. That
 // certificate covers the names of all tenants, so a tenant that serves it for another's name can
@@ -20,20 +41,22 @@ type DefaultCertificateScope struct {
 }
 
 // MissingCertificate returns a problem for the first host of a that expects the default certificate and
-// has no valid one, or nil. hosts is the result of MergeHosts for a port with TLS. defaultLeaf is the
-// default certificate, or nil if that is unknown.
-func MissingCertificate(a Attachment, hosts []*Host, defaultLeaf *x509.Certificate) *Problem {
+// has no valid one, or nil. hosts is the result of MergeHosts for a port with TLS. leafOf returns
+// a certificate, or nil if that is unknown.
+func MissingCertificate(a Attachment, hosts []*Host, leafOf func(CertificateID) *x509.Certificate) *Problem {
 	for _, name := range a.Route.DefaultCertificate.Expected {
 		i, found := slices.BinarySearchFunc(hosts, name, func(h *Host, name string) int { return cmp.Compare(h.Name, name) })
 		if !found || len(hosts[i].Passthrough) > 0 || hosts[i].TLS.Invalid {
 			continue
 		}
 
+		id := hosts[i].Certificate
+		leaf := leafOf(id)
 		var cause string
 		switch {
-		case hosts[i].Certificate == CertificateID{}:
+		case id == CertificateID{}:
 			cause = "no default certificate"
-		case hosts[i].Certificate == DefaultCertificate() && defaultLeaf != nil && defaultLeaf.VerifyHostname(name) != nil:
+		case id.IsDefault() && leaf != nil && leaf.VerifyHostname(name) != nil:
 			cause = "the default certificate is for other names"
 		default:
 			continue

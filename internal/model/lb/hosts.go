@@ -335,8 +335,13 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 	if fallback, ok := m.fallbacks[lineage[0].Name]; ok {
 		return fallback
 	}
-	if m.defaultCertificate.allows(lineage[0]) && m.port.HasCertificate(DefaultCertificate()) {
-		return DefaultCertificate()
+	if !m.defaultCertificate.allows(lineage[0]) {
+		return CertificateID{}
+	}
+	for _, id := range []CertificateID{DefaultCertificateOf(lineage[0].Tenant), DefaultCertificate()} {
+		if m.port.HasCertificate(id) {
+			return id
+		}
 	}
 	return CertificateID{}
 }

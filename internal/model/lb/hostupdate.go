@@ -76,7 +76,7 @@ func usersOfCertificates(routes []Attachment, ids map[CertificateID]bool) (users
 		forHost := func(v VirtualHost) bool { return isListed(v.Certificate) }
 		forListener := func(l RouteListener) bool { return slices.ContainsFunc(l.Certificates, isListed) }
 		forUnlisted := a.Route.Unlisted != nil && forHost(*a.Route.Unlisted)
-		if forUnlisted || slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener) {
+		if forUnlisted || ids[DefaultCertificateOf(a.Tenant)] || slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener) {
 			users = append(users, a)
 		}
 	}

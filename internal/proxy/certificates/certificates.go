@@ -47,7 +47,7 @@ type Options struct {
 // NewExpiryMetric registers and returns the metric for Options.Expiry.
 func NewExpiryMetric(r prometheus.Registerer) *prometheus.GaugeVec {
 	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "fairlead_proxy_certificate_expiration_timestamp_seconds", Help: "When a TLS certificate expires, in seconds since the Unix epoch. The default certificate has no tenant.",
+		Name: "fairlead_proxy_certificate_expiration_timestamp_seconds", Help: "When a TLS certificate expires, in seconds since the Unix epoch. Default certificates have no tenant.",
 	}, []string{"tenant", "name"})
 	r.MustRegister(g)
 	return g
@@ -124,22 +124,29 @@ func (s *Source) list() (pairs []pair, listed bool) {
 	tenants, unlisted, listedTenants := s.tenants.List()
 	defaults, listedDefaults := s.defaults.List()
 	if len(unlisted) > 0 { // Keep what is cached for the namespaces that the proxy cannot read yet.
-		pairs = slices.DeleteFunc(s.currentPairs(), func(p pair) bool { return !unlisted.Has(string(p.ID.Tenant)) })
+		pairs = slices.DeleteFunc(s.currentPairs(), func(p pair) bool { return !unlisted.Has(string(p.ID.Namespace())) })
 	}
 	for _, o := range tenants {
-		c := o.(*v1alpha1.RouteCertificate)
-		pairs = append(pairs, pair{
-			ID:        lb.CertificateID{Tenant: lb.TenantID(c.Namespace), Name: c.Name},
-			Chain:     []byte(c.Spec.Certificate),
-			Key:       []byte(c.Spec.PrivateKey),
-			Passwords: c.Spec.Passwords,
-		})
+		switch o := o.(type) {
+		case *corev1.Secret:
+			pairs = append(pairs, pairOfSecret(lb.DefaultCertificateOf(lb.TenantID(o.Namespace)), o))
+		case *v1alpha1.RouteCertificate:
+			pairs = append(pairs, pair{
+				ID:        lb.CertificateID{Tenant: lb.TenantID(o.Namespace), Name: o.Name},
+				Chain:     []byte(o.Spec.Certificate),
+				Key:       []byte(o.Spec.PrivateKey),
+				Passwords: o.Spec.Passwords,
+			})
+		}
 	}
 	for _, o := range defaults {
-		data := o.(*corev1.Secret).Data
-		pairs = append(pairs, pair{ID: lb.DefaultCertificate(), Chain: data[corev1.TLSCertKey], Key: data[corev1.TLSPrivateKeyKey]})
+		pairs = append(pairs, pairOfSecret(lb.DefaultCertificate(), o.(*corev1.Secret)))
 	}
 	return pairs, listedTenants && listedDefaults
+}
+
+func pairOfSecret(id lb.CertificateID, secret *corev1.Secret) pair {
+	return pair{ID: id, Chain: secret.Data[corev1.TLSCertKey], Key: secret.Data[corev1.TLSPrivateKeyKey]}
 }
 
 // update reports whether a certificate or a password file changed.

@@ -13,70 +13,96 @@ import (
 
 const (
 	certificateResource = "routecertificates"
+	secretResource      = "secrets"
 	// certificateWait limits how long a starting proxy waits for the certificates of its Routes. A new
 	// proxy can read them only after the manager has seen its Proxy.
 	certificateWait         = 15 * time.Second
 	certificatePollInterval = 10 * time.Millisecond
 )
 
-// CertificateMirror holds the RouteCertificates of the proxy's pool. It watches each namespace separately,
-// because the proxy's credential cannot read the others.
+// CertificateMirror holds the RouteCertificates of the proxy's pool, and the Secrets with its tenants' default
+// certificates. It watches each namespace separately, because the proxy's credential cannot read the others.
 type CertificateMirror struct {
 	changed chan struct{}
 
-	mu         sync.Mutex
-	namespaces map[string]*namespaceMirror
+	mu      sync.Mutex
+	sources map[keySource]*runningMirror
 	// complete is true once the proxy knows all of its namespaces in the current hub.
 	complete bool
 }
 
-type namespaceMirror struct {
+// keySource is certificateResource or secretResource in one namespace.
+type keySource struct{ namespace, resource string }
+
+// keySources omits the Secrets of namespaces without Routes, because each watch costs the hub something.
+func (s *scope) keySources() sets.Set[keySource] {
+	sources := sets.New[keySource]()
+	for namespace := range s.keyNamespaces {
+		sources.Insert(keySource{namespace, certificateResource})
+		// The system namespace has the hub's own default certificate, which has a separate Mirror.
+		if s.routeNamespaces.Has(namespace) && namespace != v1alpha1.SystemNamespace {
+			sources.Insert(keySource{namespace, secretResource})
+		}
+	}
+	return sources
+}
+
+func (s keySource) newMirror(changed chan struct{}) *Mirror {
+	mirror := &Mirror{
+		groupVersion: v1alpha1.GroupVersion,
+		resource:     certificateResource,
+		object:       &v1alpha1.RouteCertificate{},
+		list:         &v1alpha1.RouteCertificateList{},
+		changed:      changed,
+	}
+	if s.resource == secretResource {
+		mirror = newSecretMirror(v1alpha1.DefaultCertificateSecret, changed)
+	}
+	mirror.namespace = s.namespace
+	mirror.needsKeyAccess = true
+	return mirror
+}
+
+type runningMirror struct {
 	*Mirror
 	stop context.CancelFunc
 }
 
-// MirrorCertificates makes Watch keep a copy of the pool's RouteCertificates, and signal changed after each
+// MirrorCertificates makes Watch keep a copy of the pool's certificates, and signal changed after each
 // event. It must be called before Watch.
 func (c *Client) MirrorCertificates(changed chan struct{}) *CertificateMirror {
-	c.certificates = &CertificateMirror{changed: changed, namespaces: map[string]*namespaceMirror{}}
+	c.certificates = &CertificateMirror{changed: changed, sources: map[keySource]*runningMirror{}}
 	return c.certificates
 }
 
-// List returns the RouteCertificates, which must not be modified. unlisted holds the namespaces of the pool
-// that have not been listed from the current hub. known is false until all of those namespaces are known.
+// List returns the RouteCertificates and Secrets, which must not be modified. unlisted holds the namespaces of the
+// pool that have not been listed from the current hub. known is false until all of those namespaces are known.
 func (m *CertificateMirror) List() (objects []any, unlisted sets.Set[string], known bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	unlisted = sets.New[string]()
-	for name, namespace := range m.namespaces {
-		inNamespace, listed := namespace.List()
-		objects = append(objects, inNamespace...)
+	for source, mirror := range m.sources {
+		inSource, listed := mirror.List()
+		objects = append(objects, inSource...)
 		if !listed {
-			unlisted.Insert(name)
+			unlisted.Insert(source.namespace)
 		}
 	}
 	return objects, unlisted, m.complete
 }
 
-// follow runs watch for each namespace in the scope, until ctx is done.
+// follow runs watch for each source in the scope, until ctx is done.
 func (m *CertificateMirror) follow(ctx context.Context, in *Inbox, watch func(context.Context, *Mirror)) {
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	defer m.setScope(&scope{}, nil)
 
-	start := func(namespace string) *namespaceMirror {
-		mirror := &Mirror{
-			groupVersion: v1alpha1.GroupVersion,
-			resource:     certificateResource,
-			namespace:    namespace,
-			object:       &v1alpha1.RouteCertificate{},
-			list:         &v1alpha1.RouteCertificateList{},
-			changed:      m.changed,
-		}
+	start := func(source keySource) *runningMirror {
+		mirror := source.newMirror(m.changed)
 		ctx, stop := context.WithCancel(ctx)
 		watches.Go(func() { watch(ctx, mirror) })
-		return &namespaceMirror{Mirror: mirror, stop: stop}
+		return &runningMirror{Mirror: mirror, stop: stop}
 	}
 
 	for {
@@ -91,14 +117,15 @@ func (m *CertificateMirror) follow(ctx context.Context, in *Inbox, watch func(co
 }
 
 // setScope starts and stops watches to match a scope.
-func (m *CertificateMirror) setScope(s *scope, start func(namespace string) *namespaceMirror) {
+func (m *CertificateMirror) setScope(s *scope, start func(keySource) *runningMirror) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	for name, namespace := range m.namespaces {
-		if !s.keyNamespaces.Has(name) {
-			namespace.stop()
-			delete(m.namespaces, name)
+	wanted := s.keySources()
+	for source, mirror := range m.sources {
+		if !wanted.Has(source) {
+			mirror.stop()
+			delete(m.sources, source)
 			wake.Signal(m.changed)
 		}
 	}
@@ -108,9 +135,9 @@ func (m *CertificateMirror) setScope(s *scope, start func(namespace string) *nam
 		wake.Signal(m.changed)
 	}
 
-	for name := range s.keyNamespaces {
-		if m.namespaces[name] == nil {
-			m.namespaces[name] = start(name)
+	for source := range wanted {
+		if m.sources[source] == nil {
+			m.sources[source] = start(source)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 func TestCertificateMirrorForgetsKeysOutsideItsScope(t *testing.T) {
 	m := new(Client).MirrorCertificates(make(chan struct{}, 1))
 	stopped := sets.New[string]()
-	start := func(name string) *namespaceMirror {
-		return &namespaceMirror{Mirror: &Mirror{changed: m.changed}, stop: func() { stopped.Insert(name) }}
+	start := func(source keySource) *runningMirror {
+		return &runningMirror{Mirror: &Mirror{changed: m.changed}, stop: func() { stopped.Insert(source.namespace) }}
 	}
 
 	m.setScope(&scope{keyNamespaces: sets.New("moved", "forbidden")}, start)
-	if err := m.namespaces["moved"].newStore().Replace([]any{&v1alpha1.RouteCertificate{}}, "1"); err != nil {
+	if err := m.sources[keySource{"moved", certificateResource}].newStore().Replace([]any{&v1alpha1.RouteCertificate{}}, "1"); err != nil {
 		t.Fatal(err)
 	}
 	objects, unlisted, known := m.List()

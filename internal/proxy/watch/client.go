@@ -30,8 +30,8 @@ type Client struct {
 	watchErrors        func(resource string, err error)
 	mirrors            []*Mirror
 	certificates       *CertificateMirror
-	// certificateClient waits for a restarted API server to be ready, because it has a watch for each namespace.
-	certificateClient rest.Interface
+	// keyClients wait for a restarted API server to be ready, because they have watches for each namespace.
+	keyClients map[schema.GroupVersion]rest.Interface
 }
 
 // NewClient returns a Client for the named proxy. scheme must include the Kubernetes and Fairlead
@@ -56,9 +56,12 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 	c.core, c.coordination, c.fairlead = c.groups[corev1.SchemeGroupVersion], c.groups[coordinationv1.SchemeGroupVersion], c.groups[v1alpha1.GroupVersion]
 
 	reconnecting := apiretry.WithReconnect(apiretry.WithRetryAfter(cfg))
-	c.certificateClient, err = rest.RESTClientFor(groupConfig(reconnecting, v1alpha1.GroupVersion, codecs))
-	if err != nil {
-		return nil, fmt.Errorf("creating hub client for certificates: %w", err)
+	c.keyClients = map[schema.GroupVersion]rest.Interface{}
+	for _, gv := range []schema.GroupVersion{v1alpha1.GroupVersion, corev1.SchemeGroupVersion} {
+		c.keyClients[gv], err = rest.RESTClientFor(groupConfig(reconnecting, gv, codecs))
+		if err != nil {
+			return nil, fmt.Errorf("creating hub client for certificates: %w", err)
+		}
 	}
 	return c, nil
 }

@@ -21,6 +21,8 @@ type Mirror struct {
 	namespace    string
 	object, list runtime.Object
 	changed      chan struct{}
+	// needsKeyAccess is true if the hub refuses the watch until the manager has bound the proxy to the namespace.
+	needsKeyAccess bool
 
 	mu    sync.Mutex
 	store *mirrorStore
@@ -36,10 +38,21 @@ func (c *Client) Mirror(resource, fields string, object, list runtime.Object, ch
 
 // MirrorSecret is like Mirror, for one Secret in the system namespace.
 func (c *Client) MirrorSecret(name string, changed chan struct{}) *Mirror {
-	m := c.Mirror("secrets", "metadata.name="+name, &corev1.Secret{}, &corev1.SecretList{}, changed)
-	m.groupVersion = corev1.SchemeGroupVersion
+	m := newSecretMirror(name, changed)
 	m.namespace = v1alpha1.SystemNamespace
+	c.mirrors = append(c.mirrors, m)
 	return m
+}
+
+func newSecretMirror(name string, changed chan struct{}) *Mirror {
+	return &Mirror{
+		groupVersion: corev1.SchemeGroupVersion,
+		resource:     secretResource,
+		fields:       "metadata.name=" + name,
+		object:       &corev1.Secret{},
+		list:         &corev1.SecretList{},
+		changed:      changed,
+	}
 }
 
 // List returns the objects, which must not be modified. listed is false until they have been listed

@@ -107,8 +107,8 @@ func (c *Client) watchMirror(ctx context.Context, m *Mirror) {
 	lw := c.newListWatch(m.groupVersion, m.resource, m.list)
 	lw.namespace = m.namespace
 	lw.fields = m.fields
-	if m.resource == certificateResource {
-		lw.client = c.certificateClient
+	if m.needsKeyAccess {
+		lw.client = c.keyClients[m.groupVersion]
 	}
 	c.reflect(ctx, m.resource, lw, m.object, m.newStore())
 }
@@ -119,11 +119,14 @@ func (c *Client) reflect(ctx context.Context, resource string, lw cache.ListerWa
 	reconnectDelay := reconnectBackoff().DelayWithReset(clock.RealClock{}, 10*time.Second)
 	forbiddenDelay := forbiddenBackoff().DelayWithReset(clock.RealClock{}, 10*time.Minute)
 
+	mirrored, isMirror := into.(*mirrorStore)
+	needsKeyAccess := isMirror && mirrored.mirror.needsKeyAccess
+
 	for ctx.Err() == nil {
 		err := r.ListAndWatchWithContext(ctx)
 		delay := reconnectDelay()
 		expected := err == nil || ctx.Err() != nil
-		if apierrors.IsForbidden(err) && resource == certificateResource {
+		if apierrors.IsForbidden(err) && needsKeyAccess {
 			delay = forbiddenDelay()
 			expected = delay < time.Second
 		}

@@ -3,6 +3,7 @@ package contour
 import (
 	"cmp"
 	"crypto/sha256"
+	"crypto/x509"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -160,8 +161,9 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 }
 
 func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
+	unknown := func(lb.CertificateID) *x509.Certificate { return nil } // The manager cannot read Secrets.
 	for _, r := range routes {
-		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts, nil); problem != nil {
+		if problem := lb.MissingCertificate(lb.Attachment{Tenant: lb.TenantID(p.namespace), Route: r}, hosts, unknown); problem != nil {
 			status := p.results[r.Name]
 			status.Degraded = append(status.Degraded, diagnostic.Problem{Reason: problem.Reason, Message: problem.Message})
 		}
