@@ -46,7 +46,9 @@ var (
 
 // Slow and distant peers, relative to the last commit that did not limit buffers.
 var (
-	transferRateBounds    = report.AtLeast(0.9, 0.8)
+	transferRateBounds = report.AtLeast(0.9, 0.8)
+	// Without a delay, the client, Envoy and the backend compete for CPUs. See docs/performance.md.
+	nearbyRateBounds      = report.AtLeast(0.9, 0.7)
 	stalledDownloadBounds = report.AtMost(0.6, 0.7)
 	stalledPeakBounds     = report.AtMost(100, 100).AtEverySize() // in percent of Envoy's limit
 )

@@ -64,9 +64,9 @@ func (b *bench) buffers() {
 	defer quietBackend.Close()
 	before, current := unlimited.serveFiles(), b.serveFiles()
 
-	b.compareTransfers("nearby", before, current)
-	withDelay(httpPort, distance, func() { b.compareTransfers("30 ms to the client", before, current) })
-	withDelay(firstNodePort, distance, func() { b.compareTransfers("30 ms to the backend", before, current) })
+	b.compareTransfers("nearby", before, current, nearbyRateBounds)
+	withDelay(httpPort, distance, func() { b.compareTransfers("30 ms to the client", before, current, transferRateBounds) })
+	withDelay(firstNodePort, distance, func() { b.compareTransfers("30 ms to the backend", before, current, transferRateBounds) })
 
 	withDelay(httpPort, nearby, func() {
 		withDelay(firstNodePort, nearby, func() {
@@ -100,21 +100,21 @@ func (b *bench) serveFiles() bufferedBuild {
 	return bufferedBuild{bench: b, noisy: serve(b.Tenants[0], firstNodePort), quiet: serve(b.Tenants[1], firstNodePort+1)}
 }
 
-func (b *bench) compareTransfers(path string, before, current bufferedBuild) {
+func (b *bench) compareTransfers(path string, before, current bufferedBuild, bounds report.Bounds) {
 	for name, transfer := range map[string]func(slowpeer.Target, context.Context, int64) (float64, error){
 		"download": slowpeer.Target.Download,
 		"upload":   slowpeer.Target.Upload,
 	} {
 		rates := map[*bench][]float64{}
 		order := []bufferedBuild{before, current}
-		verdict := func() report.Verdict { return transferRateBounds.EvaluateRatios(rates[b], rates[before.bench]) }
+		verdict := func() report.Verdict { return bounds.EvaluateRatios(rates[b], rates[before.bench]) }
 		for report.NeedsRound(len(rates[b]), min(b.rounds, transferRounds), verdict()) {
 			for _, build := range order {
 				rates[build.bench] = append(rates[build.bench], 8e-6*value(transfer(build.noisy, b.ctx, transferBytes)))
 			}
 			slices.Reverse(order)
 		}
-		b.addRatio(fmt.Sprintf("rate of one %s, %s", name, path), rates[b], rates[before.bench], "Mbit/s", transferRateBounds)
+		b.addRatio(fmt.Sprintf("rate of one %s, %s", name, path), rates[b], rates[before.bench], "Mbit/s", bounds)
 	}
 }
 
