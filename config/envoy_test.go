@@ -36,6 +36,13 @@ func TestEnvoyKnowsItsMemoryLimit(t *testing.T) {
 	}
 }
 
+func TestEnvoyDoesNotStartInHomeOfImageUser(t *testing.T) {
+	container := workloads(t, "proxy-envoy/envoy.yaml")[0].Spec.Template.Spec.Containers[0]
+	if container.WorkingDir != "/" {
+		t.Errorf("the container has the working directory %q, want /", container.WorkingDir)
+	}
+}
+
 func TestProxyIsInGroupOfEnvoy(t *testing.T) {
 	own := workloads(t, "proxy-envoy/envoy.yaml")[0].Spec.Template.Spec.Containers[0].SecurityContext
 	if *own.RunAsUser != envoy.UserID || *own.RunAsGroup != envoy.UserID {

@@ -42,8 +42,10 @@ spec:
         seLinuxOptions: {type: spc_t}
       containers:
       - name: envoy
-        image: envoyproxy/envoy:distroless-v1.40.0
+        image: envoyproxy/envoy:distroless-v1.40.2
         imagePullPolicy: IfNotPresent
+        # The image's own working directory is accessible only to its default user.
+        workingDir: /
         # The supervisor drains Envoy on SIGTERM, and exits if Envoy hangs. Envoy sheds load near the memory limit.
         command: [/supervisor/fairlead, envoy, run, --memory-limit=$(MEMORY_LIMIT), "--health-address=127.0.0.1:9444", --shutdown-timeout=120s]
         # Only components that see no requests log warnings and errors. The others would quote queries.
