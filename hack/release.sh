@@ -15,6 +15,7 @@ images=(fairlead fairlead-aws fairlead-haproxy)
 charts=(fairlead fairlead-agent fairlead-aws)
 declare -A pinned # The reference of each image, with its tag and digest.
 unpublished_charts=()
+envoy_manifest=config/proxy-envoy/envoy.yaml
 
 fail() {
   echo "release: $*" >&2
@@ -38,6 +39,7 @@ check_input() {
     [[ $commit ]] || fail "a GitHub release needs the tag $VERSION"
     [[ ${GITHUB_TOKEN:-} && ${DOWNLOAD_URL:-} ]] || fail "a GitHub release needs GITHUB_TOKEN and DOWNLOAD_URL"
     [[ $(release_notes) ]] || fail "CHANGELOG.md has no section \"## $VERSION\""
+    hack/release-check.sh
   fi
 }
 
@@ -74,6 +76,21 @@ published_digest() {
     fail "cannot tell whether $1 exists: $(<$work/error)"
 }
 
+# check_envoy_digest refuses a digest that belongs to another version of Envoy, or to only one platform.
+check_envoy_digest() {
+  [[ ${ENVOY_IMAGE:-} ]] || return 0
+  local image digest
+  image=$(sed -n 's/^ *image: //p' $envoy_manifest)
+  digest=$(crane digest "$image") || fail "cannot check ENVOY_IMAGE, because the digest of $image is unavailable"
+  [[ $ENVOY_IMAGE == "$image@$digest" ]] || fail "ENVOY_IMAGE is $ENVOY_IMAGE, but Envoy's registry has $image@$digest"
+}
+
+# pin_envoy DIRECTORY edits a copy of Envoy's manifest. The original has only a tag, because the tests
+# give that tag to an image that they build.
+pin_envoy() {
+  [[ -z ${ENVOY_IMAGE:-} ]] || sed -i "s|^\( *image: \).*|\1$ENVOY_IMAGE|" "$1/$envoy_manifest"
+}
+
 refuse_overwrite() {
   fail "$1 is already published with other content; use a new VERSION"
 }
@@ -101,7 +118,8 @@ stage_chart() {
   local image=${pinned[$1]:-${pinned[fairlead]}} package=$files/$1-${VERSION#v}.tgz published
   cp -RL "charts/$1" $work/charts
   sed -i -e "s|^image: \"\"|image: \"$image\"|" -e '/^# The .* image, /s/ Required\.$//' "$work/charts/$1/values.yaml"
-  bin/helm package "$work/charts/$1" --version "${VERSION#v}" --app-version "$VERSION" --destination $files
+  [[ $1 != fairlead ]] || pin_envoy "$work/charts/$1"
+  helm package "$work/charts/$1" --version "${VERSION#v}" --app-version "$VERSION" --destination $files
   tar -C $bundle/bin/charts -xmf "$package"
 
   published=$(published_digest "$REGISTRY/charts/$1:${VERSION#v}")
@@ -110,7 +128,7 @@ stage_chart() {
     return
   fi
   # Packages contain timestamps, so compare their files, and keep the published package.
-  bin/helm pull "oci://$REGISTRY/charts/$1" --version "${VERSION#v}" --destination $files
+  helm pull "oci://$REGISTRY/charts/$1" --version "${VERSION#v}" --destination $files
   tar -C $work/published -xmf "$package"
   diff -rq "$work/published/$1" "$bundle/bin/charts/$1" || refuse_overwrite "$REGISTRY/charts/$1:${VERSION#v}"
 }
@@ -124,6 +142,7 @@ write_manifests() {
   for name in "${images[@]}"; do
     find $bundle/{config,providers} -name '*.yaml' -exec sed -i "s|image: $name\$|image: ${pinned[$name]}|" {} +
   done
+  pin_envoy $bundle
   sed -i "/^images:/,/newTag:/ {/newTag:/d; s|: fairlead\$|: $REGISTRY/fairlead|}" $bundle/config/*/kustomization.yaml
   tar -C $bundle --owner=0 --group=0 -czf "$files/fairlead-manifests-$VERSION.tar.gz" LICENSE bin config examples providers
 
@@ -148,7 +167,7 @@ publish_to_registry() {
     crane tag "${pinned[$name]}" "$VERSION"
   done
   for package in "${unpublished_charts[@]}"; do
-    bin/helm push "$package" "oci://$REGISTRY/charts"
+    helm push "$package" "oci://$REGISTRY/charts"
   done
   for name in "${charts[@]}"; do
     digest=$(crane digest "$REGISTRY/charts/$name:${VERSION#v}")
@@ -174,6 +193,7 @@ publish_files() {
 
 check_input
 prepare
+check_envoy_digest
 run_goreleaser build --snapshot
 for image in "${images[@]}"; do stage_image "$image"; done
 for chart in "${charts[@]}"; do stage_chart "$chart"; done

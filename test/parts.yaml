@@ -241,7 +241,7 @@ long:
   needs: [cluster-images, release-tools, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
   packages: [test/cluster]
   tests: ^TestRelease$
-  covers: [.goreleaser.yaml, hack/release.sh, hack/components, hack/image, cmd/kubectl-fairlead, docs/guides/verify-a-release.md]
+  covers: [.goreleaser.yaml, hack/release.sh, hack/thirdparty/release-tools.sh, hack/components, hack/image, cmd/kubectl-fairlead, docs/guides/verify-a-release.md]
 
 # Real clusters
 - name: cluster

@@ -12,9 +12,9 @@ jobs:
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       with: {persist-credentials: false}
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
       with: {go-version: 1.26.x, cache: false}
     - id: list
       run: echo "parts=$(make long-parts FORMAT=json)" >>"$GITHUB_OUTPUT"
@@ -28,7 +28,7 @@ jobs:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     steps:
     # The upgrade tests build an earlier commit.
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       with: {persist-credentials: false, fetch-depth: 0}
     - uses: ./.github/actions/debian
     - run: docker exec debian make test-long PART="$PART"
