@@ -270,8 +270,8 @@ spec:
                     type: object
                   clientAddress:
                     description: |-
-                      clientAddress says whether the load balancer preserves the clients' source addresses. By default,
-                      it is Preserved if the Service's status has only IP addresses with ipMode VIP, and Hidden otherwise.
+                      clientAddress says whether the load balancer preserves the clients' source addresses. Fairlead cannot
+                      detect that, so an empty value has the effect of Hidden.
                       Where the address is hidden and proxyProtocol does not apply, a restriction by address refuses all clients.
                     enum:
                     - Preserved
