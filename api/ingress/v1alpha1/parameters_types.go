@@ -95,15 +95,16 @@ type IngressClassParametersSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=128
 	DefaultAnnotations map[string]string `json:"defaultAnnotations,omitempty"`
-	// noAuthPaths lists path prefixes. The Ingress paths that start with one need no password and no
-	// external authentication.
+	// noAuthPaths lists path prefixes, which match whole segments. An Ingress path within one skips the
+	// password and the authenticator in defaultAnnotations, but not those of its Ingress.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:MaxLength=256
 	// +kubebuilder:validation:items:Pattern=`^/`
 	NoAuthPaths []string `json:"noAuthPaths,omitempty"`
-	// noRedirectPaths lists path prefixes. The Ingress paths that start with one are not redirected to HTTPS.
+	// noRedirectPaths lists path prefixes, which match whole segments. An Ingress path within one is not
+	// redirected to HTTPS.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=32

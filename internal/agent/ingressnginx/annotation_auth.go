@@ -10,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routespec"
-	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -33,14 +32,6 @@ type authSettings struct {
 	caSecret string
 	// Server is the authenticator. Its host is "" for the host of the request.
 	Server
-}
-
-// LacksAuthentication reports whether ing has a path with neither passwords nor an authenticator.
-func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
-	if annotationValue(ing, "auth-url") == "" && annotationValue(ing, "auth-type") == "" {
-		return true
-	}
-	return slices.ContainsFunc(entries(ing), func(e entry) bool { return e.startsWithAny(noAuthPaths) })
 }
 
 func (p *parser) parseAuthentication() {

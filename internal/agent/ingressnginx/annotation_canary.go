@@ -107,7 +107,7 @@ func cookieEquals(name, value string) []v1alpha1.HeaderMatch {
 // canarySettings returns the settings for a canary of main. Only the splits are the canary's own, so
 // that it cannot bypass the restrictions of the main Ingress.
 func canarySettings(main, canary *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) settings {
-	inherited := parseInClass(main.Annotations, class)
+	inherited := parseMain(main.Annotations, class)
 	own := parseInClass(canary.Annotations, class)
 
 	s := inherited

@@ -55,6 +55,8 @@ type settings struct {
 	auth       authSettings
 	proxySSL   proxySSL
 	backendTLS *v1alpha1.BackendTLS
+	// inherited holds the kinds of authentication that come from the class.
+	inherited authKinds
 	// backendServerName is for TLS backends that are not verified.
 	backendServerName string
 
@@ -127,6 +129,14 @@ func annotationIsTrue(ing *networkingv1.Ingress, name string) bool {
 
 func parseAnnotations(annotations map[string]string) settings {
 	return parseInClass(annotations, ingressv1.IngressClassParametersSpec{})
+}
+
+// parseMain returns the settings of an Ingress that is not a canary. It expects the annotations of WithDefaults.
+func parseMain(annotations map[string]string, class ingressv1.IngressClassParametersSpec) settings {
+	s := parseInClass(annotations, class)
+	s.inherited = inheritedAuth(annotations)
+	s.hideClassIdentity(class)
+	return s
 }
 
 // parseInClass expects that annotations already has the defaults of class.

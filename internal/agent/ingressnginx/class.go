@@ -14,11 +14,17 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
+const enableGlobalAuth = Prefix + "enable-global-auth"
+
+// WithDefaults adds these to the keys of the annotations. The API server refuses a key with a space, so an
+// Ingress cannot forge them.
 const (
-	enableGlobalAuth = Prefix + "enable-global-auth"
 	// classSnippetSuffix marks the snippet of a class beside that of an Ingress. In a joined text, an unfinished
 	// directive of the Ingress would swallow the first one of the class.
-	classSnippetSuffix = ".class"
+	classSnippetSuffix = " of the class"
+	// These keys are present if the Ingress has that kind of authentication only because of its class.
+	inheritedAuthenticator = "inherited authenticator"
+	inheritedPasswords     = "inherited passwords"
 )
 
 // challengePath matches the path of one HTTP-01 challenge.
@@ -68,7 +74,13 @@ func ClientCANamespace(namespace, reference string, class ingressv1.IngressClass
 
 func solvesChallenges(ing *networkingv1.Ingress) bool {
 	paths := entries(ing)
-	return len(paths) > 0 && !slices.ContainsFunc(paths, func(e entry) bool { return !challengePath.MatchString(e.path) })
+	isOther := func(e entry) bool { return !challengePath.MatchString(e.path) }
+	return len(paths) > 0 && !slices.ContainsFunc(paths, isOther) && !enablesRegex(ing) // A rewrite enables expressions.
+}
+
+// InheritsAuthenticator reports whether the auth-url of ing, a result of WithDefaults, is that of its class.
+func InheritsAuthenticator(ing *networkingv1.Ingress) bool {
+	return hasValue(ing.Annotations, inheritedAuthenticator)
 }
 
 // mergeAnnotations returns a new map.
@@ -79,6 +91,10 @@ func mergeAnnotations(own, defaults map[string]string) map[string]string {
 	globalAuth := usesGlobalAuth(own, defaults)
 	if globalAuth {
 		maps.DeleteFunc(merged, func(key, _ string) bool { return configuresExternalAuth(key) })
+		merged[inheritedAuthenticator] = "true"
+	}
+	if hasPasswords(defaults) && !hasPasswords(own) {
+		merged[inheritedPasswords] = "true"
 	}
 
 	for key, value := range defaults {
@@ -100,6 +116,10 @@ func mergeAnnotations(own, defaults map[string]string) map[string]string {
 // hasValue is false for an empty value, which charts often render. It must not remove a default restriction.
 func hasValue(annotations map[string]string, key string) bool {
 	return strings.TrimSpace(annotations[key]) != ""
+}
+
+func hasPasswords(annotations map[string]string) bool {
+	return hasValue(annotations, Prefix+"auth-type") || hasValue(annotations, Prefix+"auth-secret")
 }
 
 func usesGlobalAuth(own, defaults map[string]string) bool {
@@ -149,48 +169,4 @@ func (p *parser) applyClass(class ingressv1.IngressClassParametersSpec) {
 	if p.passthrough && class.Block != nil && len(class.Block.SourceRanges) > 0 {
 		p.reject("ssl-passthrough", "bypasses spec.block.sourceRanges of the IngressClassParameters; remove it, or use another class")
 	}
-}
-
-// exempt applies noAuthPaths and noRedirectPaths to a rule for e. As in ingress-nginx, they are compared with
-// the path of the Ingress, not with that of a request.
-func (in Input) exempt(rule *v1alpha1.RouteRule, e entry) {
-	if e.startsWithAny(in.Class.NoRedirectPaths) {
-		rule.RedirectToHTTPS = false
-	}
-	isChallenge := challengePath.MatchString(e.path) && rule.RewritePath == ""
-	if isChallenge || e.startsWithAny(in.Class.NoAuthPaths) {
-		removeAuthentication(rule)
-	}
-}
-
-func (e entry) startsWithAny(prefixes []string) bool {
-	path := e.path
-	if e.isDefaultBackend() {
-		path = "/"
-	}
-	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
-}
-
-// removeAuthentication leaves rule unchanged if clients could then forge the headers of the authenticator.
-func removeAuthentication(rule *v1alpha1.RouteRule) {
-	if auth := rule.ExternalAuth; auth != nil && len(auth.ResponseHeaders) > 0 {
-		s := settings{rule: *rule}
-		err := s.editHeaders(&s.rule.RequestHeaders, func(changes *v1alpha1.HeaderChanges) {
-			for _, name := range auth.ResponseHeaders {
-				name = strings.ToLower(name)
-				isCredential := name == "authorization" || name == "cookie" // The backend verifies these.
-				if !isCredential && !slices.Contains(changes.Remove, name) {
-					changes.Remove = append(changes.Remove, name)
-				}
-			}
-		})
-		if err != nil {
-			return
-		}
-		rule.RequestHeaders = s.rule.RequestHeaders
-	}
-
-	rule.BasicAuth = nil
-	rule.ExternalAuth = nil
-	rule.SatisfyAny = false
 }

@@ -27,7 +27,7 @@ func (t *translation) withLastResort(in Input, plan hostPlan, rules []v1alpha1.R
 	rule.Backend = ClassBackend
 	rule.Affinity = nil // The backend may have a node port.
 	rule.RedirectToHTTPS = t.redirect.appliesTo(in.usesTLS(plan.name))
-	in.exempt(&rule, entry{path: "/"})
+	t.exempt(in.Class, &rule, entry{path: "/"})
 	return append(rules, rule)
 }
 
@@ -40,11 +40,16 @@ func (in Input) UnlistedHosts(certificate string) *v1alpha1.UnlistedHosts {
 	}
 
 	unlisted := &v1alpha1.UnlistedHosts{Certificate: certificate}
-	if hasBackend {
-		rule := parseInClass(nil, in.Class).rule
+	if !hasBackend {
+		return unlisted
+	}
+
+	s := parseInClass(nil, in.Class)
+	s.hideClassIdentity(in.Class)
+	if !s.rejected {
 		unlisted.Backend = ClassBackend
-		unlisted.RequestHeaders = rule.RequestHeaders
-		unlisted.ResponseHeaders = rule.ResponseHeaders
+		unlisted.RequestHeaders = s.rule.RequestHeaders
+		unlisted.ResponseHeaders = s.rule.ResponseHeaders
 	}
 	return unlisted
 }

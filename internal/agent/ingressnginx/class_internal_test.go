@@ -1,6 +1,7 @@
 package ingressnginx
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -8,12 +9,14 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 type classSpec = ingressv1.IngressClassParametersSpec
 
 const (
 	siteRoot      = "a.test Prefix / web"
+	solverPath    = "a.test Exact /.well-known/acme-challenge/x solver"
 	globalAuthURL = "auth-url=https://sso.test/check"
 	officeOnly    = "whitelist-source-range=10.0.0.0/8"
 )
@@ -38,11 +41,13 @@ func TestWithDefaults(t *testing.T) {
 		"opt-out":           {lines{"enable-global-auth=false"}, lines{"enable-global-auth=false", officeOnly}},
 		"password":          {lines{"auth-type=basic"}, lines{globalAuthURL, signIn, officeOnly, "auth-type=basic"}},
 		"canary":            {lines{"canary=true"}, lines{"canary=true"}},
-		"solver":            {lines{"a.test Exact /.well-known/acme-challenge/x solver"}, nil},
+		"solver":            {lines{solverPath}, nil},
 		"false solver":      {lines{"a.test Prefix /.well-known/acme-challenge/x|.* web"}, all},
 	} {
 		ing := newIngress(c.own...)
-		if got := WithDefaults(ing, classWith(all...)).Annotations; !maps.Equal(got, newIngress(c.want...).Annotations) {
+		got := WithDefaults(ing, classWith(all...)).Annotations
+		delete(got, inheritedAuthenticator)
+		if !maps.Equal(got, newIngress(c.want...).Annotations) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 		if !maps.Equal(ing.Annotations, newIngress(c.own...).Annotations) {
@@ -74,7 +79,7 @@ func TestExemptPathsKeepOtherRestrictions(t *testing.T) {
 	class.NoAuthPaths = []string{"/health"}
 	class.NoRedirectPaths = class.NoAuthPaths
 
-	rules := translateIn(class, "a.test Prefix /healthz web", siteRoot).Hosts[0].Rules
+	rules := translateIn(class, "a.test Prefix /health web", siteRoot).Hosts[0].Rules
 	exempt, other := rules[0], rules[1]
 	if exempt.ExternalAuth != nil || exempt.RedirectToHTTPS || len(exempt.SourceRanges) != 1 {
 		t.Fatalf("the exempt path has the rule %+v", exempt)
@@ -84,6 +89,92 @@ func TestExemptPathsKeepOtherRestrictions(t *testing.T) {
 	}
 	if other.ExternalAuth == nil || !other.RedirectToHTTPS || other.RequestHeaders != nil {
 		t.Errorf("the other path has the rule %+v", other)
+	}
+}
+
+func TestExemptPathsCompareWholeSegments(t *testing.T) {
+	class := classWith(globalAuthURL, "force-ssl-redirect=true")
+	class.NoAuthPaths = []string{"/health"}
+	class.NoRedirectPaths = class.NoAuthPaths
+
+	for _, c := range []struct {
+		path, annotation        string
+		wantExempt, wantWarning bool
+	}{
+		{path: "Exact /health", wantExempt: true},
+		{path: "Prefix /health/live", annotation: "use-regex=true", wantExempt: true},
+		{path: "ImplementationSpecific /health/", wantExempt: true},
+		{path: "Prefix /healthcare"},
+		{path: "ImplementationSpecific /health", wantWarning: true},
+		{path: "Prefix /health|/.*", annotation: "use-regex=true"},
+		{path: "Prefix /health/|/.*", annotation: "use-regex=true", wantWarning: true},
+	} {
+		got := translateIn(class, "a.test "+c.path+" web", cmp.Or(c.annotation, "use-regex=false"))
+		rule := got.Hosts[0].Rules[0]
+		if (rule.ExternalAuth == nil) != c.wantExempt || rule.RedirectToHTTPS == c.wantExempt || (len(got.Problems) > 0) != c.wantWarning {
+			t.Errorf("%s: got the rule %+v and the problems %v", c.path, rule, got.Problems)
+		}
+	}
+}
+
+func TestNoAuthPathsKeepAuthenticationOfIngress(t *testing.T) {
+	const health = "a.test Prefix /health web"
+	class := classWith(globalAuthURL, "auth-type=basic", "auth-secret=users")
+	class.NoAuthPaths = []string{"/health"}
+
+	for annotation, want := range map[string]authKinds{
+		"use-regex=false":        {},
+		"auth-secret=users":      {passwords: true},
+		"auth-url=http://b.test": {authenticator: true},
+	} {
+		rule := translateIn(class, health, annotation).Hosts[0].Rules[0]
+		if got := (authKinds{passwords: rule.BasicAuth != nil, authenticator: rule.ExternalAuth != nil}); got != want {
+			t.Errorf("%s: got %+v, want %+v", annotation, got, want)
+		}
+		if isOpen := LacksAuthentication(WithDefaults(newIngress(health, annotation), class), class.NoAuthPaths); isOpen != (want == authKinds{}) {
+			t.Errorf("%s: LacksAuthentication is %t", annotation, isOpen)
+		}
+	}
+}
+
+func TestEveryExemptionRemovesIdentityHeaders(t *testing.T) {
+	const snippet = "configuration-snippet=auth_request_set $mail $upstream_http_x_mail; proxy_set_header X-Address $mail;"
+	class := classWith(globalAuthURL, "auth-response-headers=X-User")
+	class.NoAuthPaths = []string{"/health"}
+	removes := func(changes *v1alpha1.HeaderChanges, name string) bool {
+		return changes != nil && slices.Contains(changes.Remove, name)
+	}
+
+	for name, lines := range map[string][]string{
+		"opt-out":           {siteRoot, "enable-global-auth=false"},
+		"own authenticator": {siteRoot, "auth-url=http://b.test"},
+		"solver":            {solverPath},
+		"challenge":         {solverPath, siteRoot},
+		"noAuthPaths":       {"a.test Prefix /health web"},
+	} {
+		if rule := translateIn(class, lines...).Hosts[0].Rules[0]; !removes(rule.RequestHeaders, "x-user") {
+			t.Errorf("%s: clients can forge X-User in %+v", name, rule)
+		}
+	}
+
+	in := Input{Class: classWith(globalAuthURL, snippet), Prepared: Prepared{Backends: []v1alpha1.RouteBackend{{Name: ClassBackend}}}}
+	if got := in.UnlistedHosts("").RequestHeaders; !removes(got, "x-mail") || !removes(got, "x-address") {
+		t.Errorf("unlisted hosts have the header changes %+v", got)
+	}
+}
+
+func TestRewrittenChallengeHasDefaultsOfClass(t *testing.T) {
+	rule := translateIn(classWith(globalAuthURL, officeOnly), solverPath, "rewrite-target=/admin").Hosts[0].Rules[0]
+	if rule.ExternalAuth == nil || len(rule.SourceRanges) == 0 {
+		t.Errorf("got the rule %+v", rule)
+	}
+}
+
+func TestIngressCannotForgeWhatItsClassAdds(t *testing.T) {
+	for _, key := range []string{Prefix + "auth-snippet" + classSnippetSuffix, inheritedAuthenticator, inheritedPasswords} {
+		if len(validation.IsQualifiedName(key)) == 0 {
+			t.Errorf("an Ingress can have the annotation %s", key)
+		}
 	}
 }
 

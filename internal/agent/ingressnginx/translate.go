@@ -75,7 +75,7 @@ func translateIngress(in Input) *translation {
 		borrowed: sets.New[string](),
 	}
 	if in.Canary == nil {
-		t.settings = parseInClass(in.Main.Annotations, in.Class)
+		t.settings = parseMain(in.Main.Annotations, in.Class)
 	} else {
 		t.settings = canarySettings(in.Main, in.Canary, in.Class)
 		t.diverted = backendsByPath(entries(in.Canary))
@@ -186,14 +186,14 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 		if in.Canary == nil {
 			for _, answer := range withHTTPSRedirect(answers, redirects) {
 				if answer.Path == rule.Path { // The others can match outside e.
-					in.exempt(&answer, e)
+					t.exempt(in.Class, &answer, e)
 				}
 				rules = append(rules, answer)
 			}
 		}
 		if !complete {
 			rule.RedirectToHTTPS = redirects
-			in.exempt(&rule, e)
+			t.exempt(in.Class, &rule, e)
 			rules = append(rules, t.backendRules(in, rule, e)...)
 		}
 	}

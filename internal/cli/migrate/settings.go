@@ -110,6 +110,10 @@ func mapPatterns(list string) []string {
 func (c *class) translateAuthentication() {
 	value := c.controller.value
 	c.translate("no-auth-locations", func(s *classSpec) { s.NoAuthPaths = commalist.Split(value("no-auth-locations")) })
+	if len(c.spec.NoAuthPaths) > 0 {
+		c.advise("Unlike no-auth-locations, spec.noAuthPaths matches whole segments, and keeps the authentication that an Ingress " +
+			"sets itself; move its open paths to another Ingress")
+	}
 	if value("global-auth-url") == "" {
 		return
 	}

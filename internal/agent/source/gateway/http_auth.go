@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"k8s.io/utils/ptr"
@@ -133,40 +134,21 @@ func (b *binding) applyListenerAuth(rule *v1alpha1.RouteRule, l *listener) error
 	return b.removeIdentityHeaders(rule, l)
 }
 
-// removeIdentityHeaders keeps the clients of an exempt route from forging the headers of the listener's
-// authenticator. Its backend often serves the other routes too, and trusts them.
+// removeIdentityHeaders removes the headers of the listener's authenticators from which the route is exempt.
 func (b *binding) removeIdentityHeaders(rule *v1alpha1.RouteRule, l *listener) error {
-	const maxRemovedHeaders = 48 // This is the limit of the Route schema.
-
-	changes := ptr.Deref(rule.RequestHeaders, v1alpha1.HeaderChanges{})
+	var headers []string
 	for _, p := range l.policies {
-		if p.settings.ExternalAuth == nil || !p.exempts(b.route) {
-			continue
-		}
-		for _, name := range p.settings.ExternalAuth.ResponseHeaders {
-			if canBeForged(rule, name) {
-				changes.Remove = sortedUnion(changes.Remove, []string{strings.ToLower(name)})
-				rule.RequestHeaders = &changes
-			}
+		if p.settings.ExternalAuth != nil && p.exempts(b.route) {
+			headers = append(headers, p.settings.ExternalAuth.ResponseHeaders...)
 		}
 	}
 
-	if len(changes.Remove) > maxRemovedHeaders {
-		b.warning = problemf(gwv1.PolicyReasonInvalid, "requests get status 500 because a rule would remove more than %d headers, "+
-			"including the allowedResponseHeaders of listener %s; list fewer", maxRemovedHeaders, l.Name)
+	if err := routespec.RemoveIdentityHeaders(rule, headers); err != nil {
+		b.warning = problemf(gwv1.PolicyReasonInvalid, "requests get status 500 because the allowedResponseHeaders "+
+			"of listener %s cannot be removed: %v; list fewer", l.Name, err)
 		return errors.New(b.warning.Message)
 	}
 	return nil
-}
-
-// canBeForged is false for credentials, which the backend verifies, and for what the rule's authenticator sets.
-func canBeForged(rule *v1alpha1.RouteRule, header string) bool {
-	isHeader := func(name string) bool { return strings.EqualFold(name, header) }
-	if isHeader("authorization") || isHeader("cookie") {
-		return false
-	}
-	auth := rule.ExternalAuth
-	return auth == nil || auth.Style != v1alpha1.ExternalAuthGRPC && !slices.ContainsFunc(auth.ResponseHeaders, isHeader)
 }
 
 // applyPolicyAuth gives a rule the first passwords and the first authenticator among policies, unless it has

@@ -8,9 +8,12 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -56,15 +59,18 @@ func (r *adapter) releaseClassCompanion(ctx context.Context, request reconcile.R
 	return reconcile.Result{}, r.resolver.ReleaseUser(ctx, request.NamespacedName, classUser())
 }
 
-// classesNeed reports whether a class may name the Service of companion, or a proxy may still use its node port.
+// classesNeed reports whether a class may need companion, or a proxy may still use its node port.
 func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool, error) {
 	classes, err := r.ingressClasses(ctx)
 	if err != nil {
 		return false, err
 	}
-	service := routing.OriginOf(kindService, syncer.Key{Namespace: companion.Namespace, Name: companion.Labels[routing.LabelBackend]})
+	svc, err := syncer.Get[*v1.Service](ctx, r.Tenant, syncer.Key{Namespace: companion.Namespace, Name: companion.Labels[routing.LabelBackend]})
+	if err != nil {
+		return false, err
+	}
 	for _, class := range classes {
-		if class.pending || class.mayHaveParameters || slices.Contains(class.references(companion.Namespace), service) {
+		if class.pending || class.mayHaveParameters || svc != nil && r.usesNodePort(ctx, class, svc, companion) {
 			return true, nil
 		}
 	}
@@ -82,4 +88,25 @@ func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool,
 		}
 	}
 	return false, nil
+}
+
+// usesNodePort reports whether class has Ingresses, and they reach the port of companion in svc through a node port.
+func (r *adapter) usesNodePort(ctx context.Context, class *ingressClass, svc, companion *v1.Service) bool {
+	isUsed := func(port v1.ServicePort) bool { return slices.Contains(class.portsOf(svc), port.Port) }
+	targetType, _ := podtargets.TargetType(svc, class.targetType(r.Env), nil)
+	return targetType != v1alpha1.TargetTypePod && slices.ContainsFunc(companion.Spec.Ports, isUsed) && len(r.members(ctx, class, "")) > 0
+}
+
+// portsOf returns the ports of svc that are the authenticator or the default backend of c.
+func (c *ingressClass) portsOf(svc *v1.Service) (ports []int32) {
+	key := client.ObjectKeyFromObject(svc)
+
+	authenticator := ingressnginx.NeedsOf(ingressnginx.WithDefaults(&networkingv1.Ingress{}, c.spec)).Authenticator
+	if named, _ := ingressnginx.ServiceNamedBy(authenticator.Host); named == key {
+		ports = append(ports, authenticator.Port)
+	}
+	if ref := c.spec.DefaultBackend; ref != nil && ref.Namespace == key.Namespace && ref.Name == key.Name && len(svc.Spec.Ports) > 0 {
+		ports = append(ports, svc.Spec.Ports[0].Port)
+	}
+	return ports
 }

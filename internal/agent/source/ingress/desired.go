@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -33,8 +32,6 @@ type builder struct {
 	class   *ingressClass
 	classes classList
 	key     syncer.Key
-	// hasOwnAuthURL is false if ingress has no auth-url, or that of its class.
-	hasOwnAuthURL bool
 	// route and groups are the Ingress's existing objects in the hub. route may be nil.
 	route  *v1alpha1.Route
 	groups []v1alpha1.TargetGroup
@@ -131,9 +128,8 @@ func (r *adapter) newBuilder(
 		companions: sets.New[string](),
 		podSets:    sets.New[string](),
 
-		hasOwnAuthURL: strings.TrimSpace(ing.Annotations[annotationAuthURL]) != "",
-		ownNodePorts:  sets.New[string](),
-		nodePorts:     map[int32]*syncer.NodePort{},
+		ownNodePorts: sets.New[string](),
+		nodePorts:    map[int32]*syncer.NodePort{},
 	}
 	if r.owns(ing, current) {
 		b.route = current

@@ -171,12 +171,15 @@ func (b *builder) resolveNamedService(
 		},
 	}
 	// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
-	chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && !b.hasOwnAuthURL
+	chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && ingressnginx.InheritsAuthenticator(b.ingress)
 	if chosenByClass || svc.Namespace != b.key.Namespace {
 		if !chosenByClass && !consents([]*networkingv1.Ingress{{ObjectMeta: svc.ObjectMeta}}, b.key.Namespace) {
 			return v1alpha1.RouteBackend{}, fmt.Sprintf("Service %s is in another namespace; add %s to its annotation %s",
 				key, b.key.Namespace, v1alpha1.AnnotationSharingNamespaces), nil
 		}
+		// An Ingress must not open a node port for a Service that is not its own.
+		request.TargetType = b.class.targetType(b.Env)
+
 		// An owner must be in the namespace of the companion.
 		request.Suffix = sharedSuffix
 		request.User = b.key

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
@@ -114,6 +115,15 @@ func (c *ingressClass) request() lbclass.Request {
 	}
 	request.Pinned = len(c.spec.Addresses) > 0 || c.spec.AddressPool != ""
 	return request
+}
+
+// targetType returns the target type for the Services that neither select one nor belong to an Ingress.
+func (c *ingressClass) targetType(env *syncer.Env) v1alpha1.TargetType {
+	if env.Tunneled() {
+		return syncer.TargetTypeTunnel
+	}
+	byDefault := strings.TrimSpace(c.spec.DefaultAnnotations[v1alpha1.AnnotationTargetType])
+	return cmp.Or(v1alpha1.TargetType(byDefault), env.Defaults.TargetType())
 }
 
 // defaultCertificate returns the Secret in spec.defaultCertificate, if that is set.

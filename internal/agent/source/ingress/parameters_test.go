@@ -364,6 +364,63 @@ func TestCompanionOfClassDoesNotDependOnItsIngresses(t *testing.T) {
 	})
 }
 
+const defaultAuthURL = nginx + `auth-url: "http://login.auth.svc.cluster.local:81/check"`
+
+// createLogin creates the Service of defaultAuthURL, with a ready Pod.
+func (f *fixture) createLogin() *v1.Service {
+	login := newService("login", 81)
+	login.Namespace = "auth"
+	slice := readySliceOf("login")
+	slice.Namespace = login.Namespace
+	f.create(login, slice)
+	return login
+}
+
+func (f *fixture) wantNodePortForLogin(want bool) {
+	f.Helper()
+	f.advance(time.Minute)
+	got := slices.ContainsFunc(syncertest.All[*v1.Service](f.tenant), func(svc *v1.Service) bool {
+		return svc.Namespace == "auth" && svc.Spec.Type == v1.ServiceTypeNodePort
+	})
+	if got != want {
+		f.Errorf("the authenticator has a node port: %t, want %t", got, want)
+	}
+}
+
+func TestIngressCannotOpenNodePortInAnotherNamespace(t *testing.T) {
+	for _, annotations := range []string{``, defaultAuthURL} {
+		run(t, func(f *fixture) {
+			f.patch(f.createLogin(), `{metadata: {annotations: {fairlead.dev/sharing-namespaces: "*"}}}`)
+			o := f.serveOffice(`{defaultAnnotations: {fairlead.dev/target-type: Pod, ` + defaultAuthURL + `}}`)
+			f.patch(o.ingress, `{metadata: {annotations: {fairlead.dev/target-type: NodePort, `+annotations+`}}}`)
+			f.wantNodePortForLogin(false)
+		})
+	}
+}
+
+func TestUnusedCompanionOfClassIsDeleted(t *testing.T) {
+	for name, change := range map[string]func(*fixture, office){
+		"last Ingress": func(f *fixture, o office) { f.remove(o.ingress) },
+		"Pod targets": func(f *fixture, o office) {
+			f.patch(o.parameters, `{spec: {defaultAnnotations: {fairlead.dev/target-type: Pod}}}`)
+		},
+		"other port": func(f *fixture, o office) {
+			f.patch(o.parameters, `{spec: {defaultAnnotations: {`+nginx+`auth-url: "http://login.auth.svc:82/"}}}`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				f.createLogin()
+				o := f.serveOffice(`{defaultAnnotations: {` + defaultAuthURL + `}}`)
+				f.wantNodePortForLogin(true)
+
+				change(f, o)
+				f.wantNodePortForLogin(false)
+			})
+		})
+	}
+}
+
 func TestUnmatchedRequestsHaveDefaultsOfClass(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.create(newService("pages", 82), readySliceOf("pages"), newService("login", 81))

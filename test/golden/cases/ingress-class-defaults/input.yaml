@@ -8,7 +8,7 @@ spec:
     fairlead.dev/hsts: max-age=600
     nginx.ingress.kubernetes.io/force-ssl-redirect: "true"
     nginx.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8
-  noRedirectPaths: [/health]
+  noRedirectPaths: [/healthz]
   headers:
     request: {X-Site: office}
     response: {X-Frame-Options: DENY, X-Powered-By: ""}

@@ -1,0 +1,131 @@
+package ingressnginx
+
+// A request can skip the authenticator of its class in several ways: its Ingress opts out, has its own
+// authenticator or only solves challenges, its path is exempt, or its host is unlisted. All of them end in
+// routespec.RemoveIdentityHeaders.
+
+import (
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	networkingv1 "k8s.io/api/networking/v1"
+)
+
+// authKinds selects kinds of authentication.
+type authKinds struct{ passwords, authenticator bool }
+
+func inheritedAuth(annotations map[string]string) authKinds {
+	return authKinds{
+		passwords:     hasValue(annotations, inheritedPasswords),
+		authenticator: hasValue(annotations, inheritedAuthenticator),
+	}
+}
+
+// LacksAuthentication reports whether ing has a path with neither passwords nor an authenticator.
+func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
+	required := authKinds{passwords: annotationValue(ing, "auth-type") != "", authenticator: annotationValue(ing, "auth-url") != ""}
+	if required == (authKinds{}) {
+		return true
+	}
+
+	s := settings{regex: enablesRegex(ing)}
+	isExempt := func(e entry) bool { return s.staysWithin(e, noAuthPaths) }
+	return required == inheritedAuth(ing.Annotations) && slices.ContainsFunc(entries(ing), isExempt)
+}
+
+// hideClassIdentity removes the headers of the class's authenticator, unless the Ingress uses that.
+func (s *settings) hideClassIdentity(class ingressv1.IngressClassParametersSpec) {
+	if s.rejected || s.inherited.authenticator || !hasValue(class.DefaultAnnotations, Prefix+"auth-url") {
+		return
+	}
+
+	headers := identityHeaders(parseAnnotations(class.DefaultAnnotations).rule)
+	if err := routespec.RemoveIdentityHeaders(&s.rule, headers); err != nil {
+		s.rejected = true
+		s.problems.Add(feedback.ReasonIngressRejected, rejectionStart+"clients could forge the headers of its class's authenticator: %v; "+
+			"use that authenticator, or another IngressClass", err)
+	}
+}
+
+// identityHeaders returns the request headers that the authenticator of rule sets, also through a snippet.
+func identityHeaders(rule v1alpha1.RouteRule) []string {
+	if rule.ExternalAuth == nil {
+		return nil
+	}
+	headers := slices.Clone(rule.ExternalAuth.ResponseHeaders)
+	if rule.RequestHeaders == nil {
+		return headers
+	}
+
+	for _, header := range rule.RequestHeaders.Set {
+		isSource := func(name string) bool { return strings.Contains(header.Value, "${header."+strings.ToLower(name)+"}") }
+		if slices.ContainsFunc(rule.ExternalAuth.ResponseHeaders, isSource) {
+			headers = append(headers, header.Name)
+		}
+	}
+	return headers
+}
+
+// exempt applies noAuthPaths, noRedirectPaths and the exemption of HTTP-01 challenges to a rule for e.
+func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v1alpha1.RouteRule, e entry) {
+	if rule.RedirectToHTTPS && t.isListed(e, "noRedirectPaths", class.NoRedirectPaths) {
+		rule.RedirectToHTTPS = false
+	}
+
+	switch {
+	case challengePath.MatchString(e.path) && rule.RewritePath == "":
+		removeAuthentication(rule, authKinds{passwords: true, authenticator: true})
+	case t.inherited != (authKinds{}) && t.isListed(e, "noAuthPaths", class.NoAuthPaths):
+		removeAuthentication(rule, t.inherited)
+	}
+}
+
+// isListed is like staysWithin. It also reports a path that only seems to be covered by the named field.
+func (t *translation) isListed(e entry, field string, prefixes []string) bool {
+	if t.staysWithin(e, prefixes) {
+		return true
+	}
+
+	plain := settings{}
+	if plain.staysWithin(entry{path: e.path, pathType: networkingv1.PathTypeExact}, prefixes) {
+		t.problems.Add(feedback.ReasonSettingIgnored, "The path %.100q is not exempt because it can match requests outside "+
+			"spec.%s of the IngressClassParameters; use the pathType Prefix or Exact, without a regular expression", e.path, field)
+	}
+	return false
+}
+
+// staysWithin reports whether one of prefixes has all the requests that e matches. It compares whole segments.
+func (s *settings) staysWithin(e entry, prefixes []string) bool {
+	// The path /health of this type also matches /healthcare.
+	path := e.path
+	if e.pathType != networkingv1.PathTypeImplementationSpecific {
+		path += "/"
+	}
+
+	return slices.ContainsFunc(prefixes, func(prefix string) bool {
+		prefix = strings.TrimRight(prefix, "/") + "/"
+		return prefix == "/" || strings.HasPrefix(path, prefix) && !s.isExpression(e)
+	})
+}
+
+// removeAuthentication leaves rule unchanged if clients could then forge the headers of the authenticator.
+func removeAuthentication(rule *v1alpha1.RouteRule, kinds authKinds) {
+	exempt := *rule
+	if kinds.passwords {
+		exempt.BasicAuth = nil
+	}
+	if kinds.authenticator {
+		exempt.ExternalAuth = nil
+	}
+	if exempt.BasicAuth == nil && exempt.ExternalAuth == nil {
+		exempt.SatisfyAny = false
+	}
+
+	if routespec.RemoveIdentityHeaders(&exempt, identityHeaders(*rule)) == nil {
+		*rule = exempt
+	}
+}
