@@ -1,6 +1,8 @@
 package v1alpha1
 
 import (
+	"slices"
+
 	fairleadv1 "fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -44,6 +46,19 @@ type IngressClassParametersList struct {
 
 // IngressClassParametersSpec holds the settings of a class of Ingresses.
 type IngressClassParametersSpec struct {
+	// namespaces lists the namespaces whose Ingresses can use the class. By default, all can.
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=1024
+	// +kubebuilder:validation:items:MaxLength=63
+	Namespaces []string `json:"namespaces,omitempty"`
+	// locks lists the settings that no Ingress can weaken. An Ingress that tries answers with status 503.
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=3
+	Locks []Lock `json:"locks,omitempty"`
+
 	// loadBalancerClass is the LoadBalancerClass in the hub. The default is that of the cluster.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -121,6 +136,28 @@ type IngressClassParametersSpec struct {
 	// +optional
 	Compression *fairleadv1.Compression `json:"compression,omitempty"`
 }
+
+// HasLock reports whether spec.locks lists lock.
+func (s *IngressClassParametersSpec) HasLock(lock Lock) bool { return slices.Contains(s.Locks, lock) }
+
+// AllowsNamespace reports whether the Ingresses of a namespace can use the class.
+func (s *IngressClassParametersSpec) AllowsNamespace(namespace string) bool {
+	return len(s.Namespaces) == 0 || slices.Contains(s.Namespaces, namespace)
+}
+
+// Lock names a setting of a class that its Ingresses cannot weaken.
+//
+// +kubebuilder:validation:Enum=Authenticator;AllowList;MinTLSVersion
+type Lock string
+
+const (
+	// LockAuthenticator makes all requests outside noAuthPaths pass the default auth-url.
+	LockAuthenticator Lock = "Authenticator"
+	// LockAllowList lets an Ingress only narrow the default allowlist-source-range.
+	LockAllowList Lock = "AllowList"
+	// LockMinTLSVersion forbids ssl-passthrough, with which a backend would choose the TLS version.
+	LockMinTLSVersion Lock = "MinTLSVersion"
+)
 
 // SecretReference names a Secret in the tenant cluster.
 type SecretReference struct {

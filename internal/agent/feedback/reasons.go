@@ -68,9 +68,12 @@ const (
 	// ReasonIngressRejected: the Ingress restricts access in a way that Fairlead cannot enforce, so it
 	// answers with status 503; correct or remove the annotation or path that the message names.
 	ReasonIngressRejected = "IngressRejected"
-	// ReasonInvalidIngressClass: the parameters of the IngressClass are missing, invalid or cannot be met, so
-	// its Ingresses serve no requests; correct the IngressClass or its IngressClassParameters.
+	// ReasonInvalidIngressClass: the parameters of the IngressClass are missing, invalid or cannot be met, or
+	// exclude the namespace, so the Ingress serves no requests; correct the IngressClass or its IngressClassParameters.
 	ReasonInvalidIngressClass = "InvalidIngressClass"
+	// ReasonAuthenticatorNotVerified: the certificate of an HTTPS auth-url is not verified; name its CA with
+	// fairlead.dev/auth-ca-secret, on the Ingress or in the defaults of its class.
+	ReasonAuthenticatorNotVerified = "AuthenticatorNotVerified"
 	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
 	// create the Service or correct the Ingress.
 	ReasonInvalidBackend = "InvalidBackend"

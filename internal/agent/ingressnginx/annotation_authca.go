@@ -3,6 +3,9 @@ package ingressnginx
 import (
 	"net/netip"
 	"strings"
+
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	networkingv1 "k8s.io/api/networking/v1"
 )
 
 const (
@@ -30,4 +33,27 @@ func (p *parser) parseAuthCA(secret string) {
 		return
 	}
 	p.auth.caSecret = secret
+}
+
+// AuthCANamespace returns the namespace in which the CA of the authenticator of ing may be. The cluster's
+// administrator chooses that of a class, so it can be in any namespace.
+func AuthCANamespace(ing *networkingv1.Ingress) string {
+	if namespace, _, ok := strings.Cut(authCASecret(ing.Annotations), "/"); ok && InheritsAuthenticator(ing) {
+		return namespace
+	}
+	return ing.Namespace
+}
+
+// ReportUnverifiedAuthenticator warns if n, which are the needs of ing, has an HTTPS authenticator without a CA.
+func (n *Needs) ReportUnverifiedAuthenticator(ing *networkingv1.Ingress, problems *feedback.Problems) {
+	if !n.Authenticator.https || n.AuthCASecret != "" {
+		return
+	}
+
+	fix := "set the annotation " + authCAAnnotation
+	if InheritsAuthenticator(ing) {
+		fix = "ask the cluster's administrator for a default " + authCAAnnotation + " in the IngressClassParameters"
+	}
+	problems.Add(feedback.ReasonAuthenticatorNotVerified, "The certificate of the authenticator %s is not verified, "+
+		"so an attacker who intercepts its connections can allow any request; %s", n.Authenticator.Host, fix)
 }

@@ -135,6 +135,7 @@ func parseAnnotations(annotations map[string]string) settings {
 func parseMain(annotations map[string]string, class ingressv1.IngressClassParametersSpec) settings {
 	s := parseInClass(annotations, class)
 	s.inherited = inheritedAuth(annotations)
+	s.enforceLocks(class)
 	s.hideClassIdentity(class)
 	return s
 }

@@ -42,14 +42,14 @@ var synonyms = map[string]string{
 // shares memory with it.
 //
 // A canary gets none, because it has the settings of its main Ingress. Neither does the solver of an ACME
-// challenge, which the certificate authority must reach.
+// challenge, which the certificate authority must reach, unless the class locks its restrictions.
 func WithDefaults(ing *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) *networkingv1.Ingress {
 	if len(class.DefaultAnnotations) == 0 {
 		return ing
 	}
 
 	out := *ing
-	if IsCanary(ing) || solvesChallenges(ing) {
+	if IsCanary(ing) || solvesChallenges(ing) && !locksAccess(class) {
 		out.Annotations = maps.Clone(ing.Annotations)
 		if usesGlobalAuth(ing.Annotations, class.DefaultAnnotations) {
 			delete(out.Annotations, enableGlobalAuth)

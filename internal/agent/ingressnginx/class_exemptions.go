@@ -76,10 +76,16 @@ func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v
 		rule.RedirectToHTTPS = false
 	}
 
+	isLocked := class.HasLock(ingressv1.LockAuthenticator)
+	rewrites := rule.RewritePath != ""
 	switch {
-	case challengePath.MatchString(e.path) && rule.RewritePath == "":
+	case challengePath.MatchString(e.path) && !rewrites && !isLocked:
 		removeAuthentication(rule, authKinds{passwords: true, authenticator: true})
-	case t.inherited != (authKinds{}) && t.isListed(e, "noAuthPaths", class.NoAuthPaths):
+	case t.inherited == (authKinds{}) || !t.isListed(e, "noAuthPaths", class.NoAuthPaths):
+	case rewrites && isLocked:
+		t.problems.Add(feedback.ReasonSettingIgnored, "The path %.100q needs a login despite spec.noAuthPaths of the "+
+			"IngressClassParameters, because it is rewritten; move it to an Ingress without rewrite-target", e.path)
+	default:
 		removeAuthentication(rule, t.inherited)
 	}
 }

@@ -26,6 +26,7 @@ func ValidateClass(class ingressv1.IngressClassParametersSpec) []diagnostic.Prob
 	v := &classValidator{}
 	v.checkAddresses(class)
 	v.checkDefaults(class.DefaultAnnotations)
+	v.checkLocks(class)
 
 	if err := newParser(nil, "").setClassHeaders(class.Headers); err != nil {
 		v.invalid("%v", err)

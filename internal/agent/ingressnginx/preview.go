@@ -2,6 +2,7 @@ package ingressnginx
 
 import (
 	"slices"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
@@ -61,8 +62,8 @@ func PreviewIngress(
 			in.Prepared.Refusals[annotation] = OtherNamespace(annotation)
 		}
 	}
-	if key, ok := LocalReference(main.Namespace, s.auth.caSecret); ok {
-		preview.Secrets = append(preview.Secrets, key.Name)
+	if key, ok := LocalReference(AuthCANamespace(main), s.auth.caSecret); ok {
+		preview.Secrets = append(preview.Secrets, strings.TrimPrefix(key.String(), main.Namespace+"/"))
 	} else if s.auth.caSecret != "" {
 		in.Prepared.Refusals["auth-url"] = Unverifiable + OtherNamespace("auth-url")
 	}

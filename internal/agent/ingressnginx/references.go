@@ -18,11 +18,13 @@ func SecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
 		annotationValue(ing, "auth-secret"),
 		annotationValue(ing, "proxy-ssl-secret"),
 		annotationValue(ing, clientCAAnnotation),
-		authCASecret(ing.Annotations),
 	} {
 		if key, ok := LocalReference(ing.Namespace, reference); ok {
 			keys = append(keys, key)
 		}
+	}
+	if key, ok := LocalReference(AuthCANamespace(ing), authCASecret(ing.Annotations)); ok {
+		keys = append(keys, key)
 	}
 	return keys
 }

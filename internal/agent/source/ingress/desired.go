@@ -120,7 +120,7 @@ func (r *adapter) newBuilder(
 
 	b := &builder{
 		adapter:    r,
-		ingress:    classes.serve(ing),
+		ingress:    ingressnginx.WithDefaults(ing, class.spec),
 		class:      class,
 		classes:    classes,
 		key:        client.ObjectKeyFromObject(ing),
@@ -208,6 +208,11 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	tenant := b.Defaults.Tenant()
 	if tenant == nil {
 		return nil, errNoTenant
+	}
+	if !b.class.spec.AllowsNamespace(b.key.Namespace) {
+		b.problems.Add(feedback.ReasonInvalidIngressClass, "The Ingress is not served because namespace %s cannot use IngressClass %s; "+
+			"use another class, or ask the cluster's administrator to add it to spec.namespaces of the parameters", b.key.Namespace, b.class.Name)
+		return nil, nil
 	}
 
 	main, mainRoute, err := b.findMain(ctx, tenant)

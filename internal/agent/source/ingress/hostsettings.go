@@ -60,7 +60,7 @@ func (r *adapter) ingressesOfHost(
 		ing := &list.Items[i]
 		if own := classes.serve(ing); own != nil {
 			served = append(served, own)
-		} else if ing.DeletionTimestamp == nil {
+		} else if ing.DeletionTimestamp == nil && classes.of(ing) == nil {
 			foreign = append(foreign, ing)
 		}
 	}

@@ -91,10 +91,11 @@ func (l classList) of(ing *networkingv1.Ingress) *ingressClass {
 	return nil
 }
 
-// serve returns ing with the default annotations of its class, or nil if the agent does not serve it.
+// serve returns ing with the default annotations of its class, or nil if the agent does not serve it. An
+// Ingress whose class excludes its namespace therefore claims no host, and has no effect on other Ingresses.
 func (l classList) serve(ing *networkingv1.Ingress) *networkingv1.Ingress {
 	class := l.of(ing)
-	if class == nil {
+	if class == nil || !class.spec.AllowsNamespace(ing.Namespace) {
 		return nil
 	}
 	return ingressnginx.WithDefaults(ing, class.spec)

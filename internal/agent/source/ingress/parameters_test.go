@@ -490,3 +490,54 @@ func TestRouteFollowsTLSPolicyOfClass(t *testing.T) {
 		}
 	})
 }
+
+func TestExcludedNamespaceHasNoEffectOnClass(t *testing.T) {
+	run(t, func(f *fixture) {
+		squatter := withSetting(newIngress("squatter", "/"), "auth-tls-secret", "ca")
+		squatter.Namespace = "other"
+		squatter.Spec.IngressClassName = new("office")
+		f.create(squatter)
+		f.advance(time.Minute)
+
+		o := f.serveOffice(`{namespaces: [` + namespace + `]}`)
+		f.advance(time.Minute)
+		f.wantReasons(o.ingress, clusterv1.ReasonProgrammed)
+		f.wantWarning(squatter, feedback.ReasonInvalidIngressClass, "spec.namespaces")
+		wantCount[*v1alpha1.Route](f, f.hub, 1)
+
+		f.patch(o.parameters, `{spec: {namespaces: [third]}}`)
+		f.advance(time.Minute)
+		wantCount[*v1alpha1.Route](f, f.hub, 0)
+		if got := f.addresses(o.ingress); len(got) > 0 {
+			f.Errorf("the excluded Ingress shows the addresses %v", got)
+		}
+	})
+}
+
+func TestOnlyClassMayNameCAOfAnotherNamespace(t *testing.T) {
+	const (
+		authURL = nginx + `auth-url: "https://login.auth.svc:81/check"`
+		ca      = `fairlead.dev/auth-ca-secret: auth/tls`
+	)
+	run(t, func(f *fixture) {
+		f.patch(f.createLogin(), `{metadata: {annotations: {fairlead.dev/sharing-namespaces: "*"}}}`)
+		o := f.serveOffice(`{defaultAnnotations: {` + authURL + `}}`)
+		f.wantWarning(o.ingress, feedback.ReasonAuthenticatorNotVerified, "IngressClassParameters")
+
+		f.patch(o.parameters, `{spec: {defaultAnnotations: {`+ca+`}}}`)
+		f.wantForwarding(o.ingress, false)
+
+		secret := f.newSecret()
+		secret.Namespace = "auth"
+		secret.Data["ca.crt"] = secret.Data[v1.TLSCertKey]
+		f.create(secret)
+		f.advance(time.Second)
+		f.wantForwarding(o.ingress, true)
+		if backends := f.route(o.ingress).Spec.Backends; !slices.ContainsFunc(backends, func(b v1alpha1.RouteBackend) bool { return b.TLS != nil }) {
+			f.Errorf("got the backends %+v, want a verified authenticator", backends)
+		}
+
+		f.patch(o.ingress, `{metadata: {annotations: {`+authURL+`, `+ca+`}}}`)
+		f.wantForwarding(o.ingress, false)
+	})
+}

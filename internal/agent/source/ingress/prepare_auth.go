@@ -102,6 +102,7 @@ func (b *builder) prepareAuthenticator(ctx context.Context, p *ingressnginx.Prep
 		return nil
 	}
 
+	needs.ReportUnverifiedAuthenticator(b.ingress, &b.problems)
 	if needs.AuthCASecret != "" {
 		backend.TLS, err = b.authenticatorTLS(ctx, p, needs)
 		if err != nil || backend.TLS == nil {
@@ -119,7 +120,7 @@ func (b *builder) prepareAuthenticator(ctx context.Context, p *ingressnginx.Prep
 // nil and p records the refusal.
 func (b *builder) authenticatorTLS(ctx context.Context, p *ingressnginx.Prepared, needs *ingressnginx.Needs) (*v1alpha1.BackendTLS, error) {
 	const annotation = "auth-url"
-	secret, err := b.readCASecret(ctx, p, annotation, b.key.Namespace, needs.AuthCASecret)
+	secret, err := b.readCASecret(ctx, p, annotation, ingressnginx.AuthCANamespace(b.ingress), needs.AuthCASecret)
 	if err != nil {
 		return nil, err
 	}
