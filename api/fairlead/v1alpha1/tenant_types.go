@@ -96,6 +96,18 @@ const (
 	TargetTypePod TargetType = "Pod"
 )
 
+// NodePortBypassPolicy selects what happens to a restricted route whose backend has a node port.
+//
+// +kubebuilder:validation:Enum=Warn;Refuse
+type NodePortBypassPolicy string
+
+const (
+	// NodePortBypassWarn serves the route with a warning.
+	NodePortBypassWarn NodePortBypassPolicy = "Warn"
+	// NodePortBypassRefuse sends that backend no traffic, and opens no node port for it.
+	NodePortBypassRefuse NodePortBypassPolicy = "Refuse"
+)
+
 // TenantSpec defines the permissions, defaults and quotas of a tenant cluster.
 type TenantSpec struct {
 	// namespace is the Tenant's namespace in the hub. Defaults to the Tenant's name. It is immutable.
@@ -168,6 +180,11 @@ type TenantSpec struct {
 	// to NodePort.
 	// +optional
 	TargetType TargetType `json:"targetType,omitempty"`
+	// nodePortBypass applies to Ingresses and Gateway API routes with authentication or source ranges, which
+	// a backend's node port would bypass. With Refuse, such a backend gets no traffic, and the agent opens no
+	// node port for it. Defaults to Warn.
+	// +optional
+	NodePortBypass NodePortBypassPolicy `json:"nodePortBypass,omitempty"`
 	// tunnel makes proxies reach the cluster's Pods through a WireGuard tunnel that the cluster opens. The
 	// cluster then needs neither a route from the proxies nor unique addresses, and targetType does not apply.
 	// +optional

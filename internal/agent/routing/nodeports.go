@@ -10,7 +10,11 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	v1 "k8s.io/api/core/v1"
 )
 
 // NoTargets returns a selector that matches no TargetGroup.
@@ -56,4 +60,18 @@ func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePor
 		backend.Selector = NoTargets()
 	}
 	return wait
+}
+
+// RefuseNodePort returns why a port of s cannot be the backend of a restricted route, or nil. targetType applies
+// unless s has an annotation. Call it before Resolve, which would open a node port.
+func RefuseNodePort(tenant *v1alpha1.Tenant, s *v1.Service, port v1.ServicePort, targetType v1alpha1.TargetType) *diagnostic.Problem {
+	if tenant.Spec.NodePortBypass != v1alpha1.NodePortBypassRefuse || s.Spec.Type == v1.ServiceTypeExternalName {
+		return nil
+	}
+	targetType, _ = podtargets.TargetType(s, targetType, nil)
+	if targetType == v1alpha1.TargetTypePod && port.NodePort == 0 {
+		return nil
+	}
+	return diagnostic.Problemf(feedback.ReasonNodePortBypass, "Service %s gets no traffic because a node port would bypass authentication "+
+		"and source ranges, which this cluster forbids; use a ClusterIP Service with %s=Pod or with join --tunnel", s.Name, v1alpha1.AnnotationTargetType)
 }

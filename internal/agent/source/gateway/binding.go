@@ -77,6 +77,7 @@ func (b *binding) translate() {
 		}
 	}
 	b.protected = b.protectedBackends(listeners)
+	b.refuseNodePorts()
 }
 
 // usePorts requests targets for the backends, if the route is attached to a listener.

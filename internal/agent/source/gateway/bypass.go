@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -13,11 +14,29 @@ func (b *binding) nodePortBypass() *diagnostic.Problem {
 	services := sets.New[string]()
 	for name, used := range b.backends {
 		hasNodePort := used.port.routeBackend().NodePort || used.port.port.NodePort != 0
-		if hasNodePort && b.protected.Has(name) {
+		if hasNodePort && b.protected.Has(name) && !used.port.refused {
 			services.Insert(keyOf(used.port.service).String())
 		}
 	}
 	return routespec.NodePortBypass(services)
+}
+
+// refuseNodePorts takes the targets from the protected backends whose node port would be a forbidden bypass. Each
+// gets a servicePort that the model does not know, and so never resolves. Other routes keep the shared one.
+func (b *binding) refuseNodePorts() {
+	defaults := b.model.defaults
+	for name, used := range b.backends {
+		shared := used.port
+		refusal := routing.RefuseNodePort(defaults.Tenant(), shared.service, shared.port, defaults.TargetType())
+		if refusal == nil || !b.protected.Has(name) {
+			continue
+		}
+
+		used.port = &servicePort{id: shared.id, service: shared.service, port: shared.port, routes: sets.New[*route](), refused: true}
+		used.port.resolved = true
+		used.port.Problems = []diagnostic.Problem{*refusal}
+		b.backends[name] = used
+	}
 }
 
 // protectedBackends returns the names of the backends that only some clients may reach through listeners.

@@ -22,6 +22,8 @@ type servicePort struct {
 	port    v1.ServicePort
 	// routes holds the attached routes that use the port. Without any, it is not resolved.
 	routes sets.Set[*route]
+	// refused is true if the port gets no targets because a node port would bypass the route's restrictions.
+	refused bool
 	resolution
 }
 

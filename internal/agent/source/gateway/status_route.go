@@ -167,7 +167,7 @@ func (p *servicePort) blocker() *diagnostic.Problem {
 	for _, problem := range p.Problems {
 		lacksNodePort := problem.Reason == routing.ReasonCompanionFailed && p.Backend.Port == 0
 		refused := problem.Reason == feedback.ReasonEndpointNotAllowed || isExternalName(p.service)
-		if lacksNodePort || refused && p.Pods == syncer.PodsMissing {
+		if p.refused || lacksNodePort || refused && p.Pods == syncer.PodsMissing {
 			return &problem
 		}
 	}

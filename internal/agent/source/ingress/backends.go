@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,6 +25,10 @@ import (
 
 // resolveBackends returns the usable backends of t, sorted by name.
 func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) ([]v1alpha1.RouteBackend, error) {
+	if t.SelectsClients || routespec.ExcludesSources(b.class.spec.SourceRanges) {
+		b.protected = sets.KeySet(t.Services)
+	}
+
 	var backends []v1alpha1.RouteBackend
 	for _, name := range slices.Sorted(maps.Keys(t.Services)) {
 		backend, err := b.resolveBackend(ctx, name, t.Services[name])
@@ -64,13 +69,10 @@ func (b *builder) checkPods(backends []v1alpha1.RouteBackend) {
 
 // reportNodePortBypass warns if clients can avoid the restrictions of t. backends is from resolveBackends.
 func (b *builder) reportNodePortBypass(t *ingressnginx.Result, backends []v1alpha1.RouteBackend) {
-	if !t.SelectsClients {
-		return
-	}
-
 	services := sets.New[string]()
 	for _, backend := range backends {
-		if backend.NodePort || b.ownNodePorts.Has(backend.Name) {
+		hasNodePort := backend.NodePort || b.ownNodePorts.Has(backend.Name)
+		if hasNodePort && b.protected.Has(backend.Name) {
 			services.Insert(t.Services[backend.Name].Name)
 		}
 	}
@@ -94,12 +96,9 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 		b.problems.Add(feedback.ReasonInvalidBackend, "Requests for Service %s get status 503 because %s", name, problem)
 		return v1alpha1.RouteBackend{}, nil
 	}
-	if port.NodePort != 0 {
-		b.ownNodePorts.Insert(name)
-	}
 
 	targetType := b.targetType()
-	targets, err := b.resolver.Resolve(ctx, routing.Request{
+	targets, err := b.resolve(ctx, name, routing.Request{
 		Service:    svc,
 		Port:       port,
 		TargetType: targetType,
@@ -121,6 +120,19 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	}
 	b.useTargets(targets)
 	return targets.Backend, nil
+}
+
+// resolve returns the targets for the named backend. It has none if its node port would be a forbidden bypass.
+func (b *builder) resolve(ctx context.Context, name string, request routing.Request) (routing.Targets, error) {
+	if request.Port.NodePort != 0 {
+		b.ownNodePorts.Insert(name)
+	}
+	if b.protected.Has(name) {
+		if refusal := routing.RefuseNodePort(b.Defaults.Tenant(), request.Service, request.Port, request.TargetType); refusal != nil {
+			return routing.Targets{Problems: []diagnostic.Problem{*refusal}}, nil
+		}
+	}
+	return b.resolver.Resolve(ctx, request)
 }
 
 // findPort returns the port that ref selects in svc, which may be nil, or else the cause and fix.

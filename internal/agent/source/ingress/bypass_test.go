@@ -7,7 +7,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
 )
 
 func TestNodePortBypassIsReportedOnce(t *testing.T) {
@@ -46,6 +50,56 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 				}
 				if got := f.addresses(ing); !slices.Equal(got, []string{address}) {
 					f.Errorf("got the addresses %v, want %s", got, address)
+				}
+			})
+		})
+	}
+}
+
+func TestTenantCanRefuseNodePortBypass(t *testing.T) {
+	restricted := func(ing *networkingv1.Ingress) { withSetting(ing, "allowlist-source-range", "10.0.0.0/8") }
+	throughAlias := func(ing *networkingv1.Ingress) {
+		restricted(ing)
+		ing.Spec.Rules[0].HTTP.Paths[0].Backend.Service.Name = "alias"
+	}
+
+	for _, c := range []struct {
+		name        string
+		change      func(*networkingv1.Ingress)
+		parameters  string
+		serviceType v1.ServiceType
+		targetType  string
+		wantRefusal bool
+	}{
+		{"companion", restricted, `{}`, v1.ServiceTypeClusterIP, "NodePort", true},
+		{"ExternalName", throughAlias, `{}`, v1.ServiceTypeClusterIP, "NodePort", true},
+		{"source ranges of the class", func(*networkingv1.Ingress) {}, `{sourceRanges: [10.0.0.0/8]}`, v1.ServiceTypeClusterIP, "NodePort", true},
+		{"own node port with Pod targets", restricted, `{}`, v1.ServiceTypeNodePort, "Pod", true},
+		{"Pod targets", restricted, `{}`, v1.ServiceTypeClusterIP, "Pod", false},
+		{"no restriction", func(*networkingv1.Ingress) {}, `{}`, v1.ServiceTypeNodePort, "NodePort", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				web, alias := newService("web", 80), newService("alias", 80)
+				web.Spec.Type = c.serviceType
+				web.Annotations = map[string]string{v1alpha1.AnnotationTargetType: c.targetType}
+				alias.Spec.Type = v1.ServiceTypeExternalName
+				alias.Spec.ExternalName = "web." + namespace + ".svc"
+				parameters := &ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}}
+				f.must(yaml.UnmarshalStrict([]byte(c.parameters), &parameters.Spec))
+				ing := newIngress("cart", "/")
+				c.change(ing)
+				f.create(web, alias, newEndpoints(), parameters, ing)
+				f.start()
+				f.advance(time.Minute)
+				f.wantForwarding(ing, true)
+
+				f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
+				f.advance(time.Minute)
+				f.wantForwarding(ing, !c.wantRefusal)
+				wantCount[*v1.Service](f, f.tenant, 2)
+				if c.wantRefusal {
+					f.wantWarning(ing, "NodePortBypass", "Service web gets no traffic")
 				}
 			})
 		})

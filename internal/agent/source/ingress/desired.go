@@ -48,6 +48,8 @@ type builder struct {
 	notices map[string]syncer.Event
 	// companions and podSets name the companion Services and sets of Pod TargetGroups in use.
 	companions, podSets sets.Set[string]
+	// protected names the backends that only some clients may reach.
+	protected sets.Set[string]
 	// ownNodePorts names the backends whose Service has a node port, even if the proxies do not use it.
 	ownNodePorts sets.Set[string]
 	// edit describes the change from route to the desired Route. It is zero if there is none.

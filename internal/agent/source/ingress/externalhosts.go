@@ -189,7 +189,7 @@ func (b *builder) resolveNamedService(
 		request.Owner = metav1.OwnerReference{APIVersion: "v1", Kind: kindService, Name: svc.Name, UID: svc.UID}
 	}
 
-	targets, err := b.resolver.Resolve(ctx, request)
+	targets, err := b.resolve(ctx, name, request)
 	if err != nil {
 		return v1alpha1.RouteBackend{}, "", err
 	}

@@ -9,6 +9,7 @@ spec:
   hostnameExceptions: [eu.shop.example.com]
   defaultCertificateForAllHosts: true
   targetType: Pod
+  nodePortBypass: Refuse
   tunnel: true
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]
