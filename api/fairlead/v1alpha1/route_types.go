@@ -57,7 +57,7 @@ type ClassIngress struct {
 	// +optional
 	AllowUnderscoresInHeaders bool `json:"allowUnderscoresInHeaders,omitempty"`
 	// tls holds the default TLS versions and ciphers for the clients of Ingresses and Gateways. Tenants can
-	// override each field. It needs the Envoy data plane.
+	// override each field, but cannot lower a minVersion that is set here. It needs the Envoy data plane.
 	// +optional
 	TLS *TLSPolicy `json:"tls,omitempty"`
 }

@@ -36,7 +36,7 @@ func (f *validator) validateClassTLS(class *v1alpha1.LoadBalancerClass) {
 
 // convertTLSPolicy combines own, which may be nil, with the policies of the Route and its class.
 func (c *routeConverter) convertTLSPolicy(field string, own *v1alpha1.TLSPolicy) lb.TLSPolicy {
-	policy, err := tlsPolicy(c.classTLS, c.in.Spec.TLS, own)
+	policy, err := tlsPolicy(c.classTLS, c.in.Spec.TLS, own, c.enforceMinVersion(field, own))
 	if err == nil {
 		return policy
 	}
@@ -47,6 +47,19 @@ func (c *routeConverter) convertTLSPolicy(field string, own *v1alpha1.TLSPolicy)
 	}
 	c.degrade(field, clusterv1.ReasonInvalid, "TLS connections are refused because %s are invalid: %v", subject, err)
 	return lb.TLSPolicy{Invalid: true}
+}
+
+// enforceMinVersion returns a layer that restores the minimum version of the class if the Route lowers it, or nil.
+func (c *routeConverter) enforceMinVersion(field string, own *v1alpha1.TLSPolicy) *v1alpha1.TLSPolicy {
+	// The supported versions sort like their names.
+	wanted := mergeTLSPolicies([]*v1alpha1.TLSPolicy{c.classTLS, c.in.Spec.TLS, own}).MinVersion
+	if c.classTLS == nil || wanted >= c.classTLS.MinVersion {
+		return nil
+	}
+
+	c.degrade(field, clusterv1.ReasonNotSupported, "the minimum TLS version is %s instead of %.16s because the load balancer class "+
+		"enforces that; raise it, or use another class", c.classTLS.MinVersion, wanted)
+	return &v1alpha1.TLSPolicy{MinVersion: c.classTLS.MinVersion}
 }
 
 // tlsPolicy takes each field from the last layer that sets it. Layers can be nil.
