@@ -71,6 +71,8 @@ func testHub(t *testing.T, h *hub) {
 		{"external IPs", testExternalIPs},
 		{"manager confinement", testManagerConfinement},
 		{"agent confinement", testAgentConfinement},
+		{"protection of parameters", testParametersProtection},
+		{"host policy", testHostPolicy},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}
