@@ -57,6 +57,22 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{- end -}}
 {{- end -}}
 
+{{/* fairlead.ingressObjects prints what an agent needs for Ingresses and Gateways. */}}
+{{- define "fairlead.ingressObjects" -}}
+{{- $namespaces := .Values.ingress.secretNamespaces | default list -}}
+{{- $skip := ternary list (list "ClusterRoleBinding/fairlead-agent-secrets") (empty $namespaces) -}}
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" $skip) }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/crd/tenant/*.yaml" "skip" list) }}
+{{- range $namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: fairlead-agent-secrets, namespace: {{ quote . }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-agent-secrets}
+subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
+{{- end }}
+{{- end -}}
+
 {{/* fairlead.override replaces fields of the map .key in .object with .fields. A null removes its field. */}}
 {{- define "fairlead.override" -}}
 {{- $result := get .object .key | default dict -}}

@@ -13,6 +13,8 @@ joinToken: ""
 ingress:
   # Also serve Ingresses and Gateways. This lets the agent read the cluster's Secrets and ConfigMaps.
   enabled: false
+  # Let the agent read Secrets only in these namespaces, which must exist. If it is empty, it can read all.
+  secretNamespaces: []
 
 agent:
   # Serve Services without spec.loadBalancerClass: true, false or auto. With auto, the first installation

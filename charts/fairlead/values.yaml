@@ -44,6 +44,8 @@ ingress:
   # Serve the Ingresses and Gateways of this cluster. This lets its agent read all Secrets and ConfigMaps
   # of the hub. Other tenants do not need it.
   enabled: false
+  # Let the agent read Secrets only in these namespaces, which must exist. If it is empty, it can read all.
+  secretNamespaces: []
 
 envoy:
   # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants. A hub that serves only Services

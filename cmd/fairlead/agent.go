@@ -60,6 +60,8 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", true, "also handle Services that have no spec.loadBalancerClass")
 	f.BoolVar(&o.Ingress, "ingress", false, "also serve Ingresses and Gateways; needs permission to read Secrets and create Services (Helm value ingress.enabled, or config/rbac/ingress)")
+	f.StringSliceVar(&o.SecretNamespaces, "secret-namespaces", nil,
+		"namespaces whose Secrets Ingresses and Gateways can use (Helm value ingress.secretNamespaces; default: all)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes to point to loopback and link-local addresses")
 	f.StringVar((*string)(&o.NodeAddressType), "node-address-type", "InternalIP", "Node address that proxies connect to, InternalIP or ExternalIP; a Node without one uses the other")
 	f.Uint16Var(&o.KubeProxyPort, "kube-proxy-health-port", nodetargets.DefaultHealthPort, "port of kube-proxy's healthzBindAddress, on which proxies check the Nodes")

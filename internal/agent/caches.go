@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -27,6 +28,7 @@ import (
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	networkingv1beta1 "k8s.io/api/networking/v1beta1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -113,7 +115,7 @@ func addMapping(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resourc
 // cached objects.
 var disableDeepCopy = true
 
-func tenantCache(ingress bool) cache.Options {
+func tenantCache(agent Options) cache.Options {
 	o := cache.Options{
 		DefaultTransform:             trimMetadata,
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
@@ -130,11 +132,46 @@ func tenantCache(ingress bool) cache.Options {
 			&infrav1.UnmanagedCluster{}:            {UnsafeDisableDeepCopy: new(bool)},
 		},
 	}
-	if ingress {
-		o.ByObject[&v1.Secret{}] = cache.ByObject{Transform: routing.TrimSecret}
-		o.ByObject[&v1.ConfigMap{}] = cache.ByObject{Transform: gateway.TrimConfigMap}
+	if !agent.Ingress {
+		return o
 	}
+
+	secrets := cache.ByObject{Transform: routing.TrimSecret}
+	if len(agent.SecretNamespaces) > 0 {
+		o.NewInformer = newInformerWithOptionalSecrets
+		secrets.Namespaces = map[string]cache.Config{}
+		for _, namespace := range agent.SecretNamespaces {
+			secrets.Namespaces[namespace] = cache.Config{}
+		}
+	}
+	o.ByObject[&v1.Secret{}] = secrets
+	o.ByObject[&v1.ConfigMap{}] = cache.ByObject{Transform: gateway.TrimConfigMap}
 	return o
+}
+
+// newInformerWithOptionalSecrets is like newTenantInformer, but starts without the Secrets of a namespace that it may
+// not list. The owner of a namespace can delete the agent's RoleBinding there, which must not keep the agent from
+// starting. The informer keeps trying, and reports the errors.
+func newInformerWithOptionalSecrets(
+	source toolscache.ListerWatcher, kind runtime.Object, resync time.Duration, indexers toolscache.Indexers,
+) toolscache.SharedIndexInformer {
+	if _, isSecret := kind.(*v1.Secret); !isSecret {
+		return newTenantInformer(source, kind, resync, indexers)
+	}
+
+	api := toolscache.ToListerWatcherWithContext(source)
+	var hasListed atomic.Bool
+	list := func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+		page, err := api.ListWithContext(ctx, options)
+		if apierrors.IsForbidden(err) && !hasListed.Swap(true) {
+			return &v1.SecretList{}, nil
+		}
+		if err == nil {
+			hasListed.Store(true)
+		}
+		return page, err
+	}
+	return newTenantInformer(&toolscache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: api.WatchWithContext}, kind, resync, indexers)
 }
 
 func hubCache(namespace string) cache.Options {

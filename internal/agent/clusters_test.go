@@ -134,7 +134,8 @@ type testEnv struct {
 	filter                  serviceclaim.Filter
 	nodePorts               syncertest.NodePorts
 	nodeAddressType         v1.NodeAddressType
-	ingress, tunnel         bool // takes effect when the agent next starts
+	ingress, tunnel         bool     // takes effect when the agent next starts
+	secretNamespaces        []string // likewise
 	log                     *slog.Logger
 	healthAddress           string // takes effect when the agent next starts
 	stop                    func()
@@ -271,7 +272,7 @@ func (w *testEnv) start() {
 		ended <- app.RunAgentWith(ctx, w.agentTenant, w.agentHub, app.AgentOptions{
 			HubNamespace: w.hubNamespace, Tenant: w.hubNamespace, Filter: w.filter, LeaderElection: app.DefaultLeaderElection(),
 			Logger: w.log, HealthAddress: w.healthAddress, NodeAddressType: w.nodeAddressType, Ingress: w.ingress,
-			NodePorts: &w.nodePorts, KubeProxyPort: w.tenant.KubeProxyPort(), Tunnel: w.tunnel,
+			NodePorts: &w.nodePorts, KubeProxyPort: w.tenant.KubeProxyPort(), Tunnel: w.tunnel, SecretNamespaces: w.secretNamespaces,
 		})
 	}()
 	w.stop = func() {

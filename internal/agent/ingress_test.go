@@ -30,6 +30,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+const secretsRole = "fairlead-agent-secrets"
+
 // waitFor reads obj until ok returns true.
 func (w *testEnv) waitFor(p plane, obj client.Object, what string, ok func() bool) {
 	w.Helper()
@@ -58,7 +60,10 @@ func withIngress(w *testEnv) *testEnv {
 	w.must(rbac.InstallIngress(w.Context(), w.tenant.RESTConfig()))
 	// The other tests check that the agent works without these permissions.
 	w.Cleanup(func() {
-		w.must(w.tenant.api.Delete(context.Background(), &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-agent-ingress"}}))
+		for _, name := range []string{"fairlead-agent-ingress", secretsRole} {
+			binding := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: name}}
+			w.must(client.IgnoreNotFound(w.tenant.api.Delete(context.Background(), binding)))
+		}
 	})
 	w.createInHub(&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}})
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Spec.DefaultClass, t.Spec.Domain = "web", "lb.example.com" })
@@ -135,6 +140,42 @@ func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
 	}
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), first.DeepCopy(), client.InNamespace(w.namespace)))
 	w.waitForGone(w.tenant, append(created, second)...)
+}
+
+func TestAgentReadsSecretsOnlyInListedNamespaces(t *testing.T) {
+	w := newIngressEnv(t)
+	w.stop()
+	binding := &rbacv1.ClusterRoleBinding{}
+	w.must(w.tenant.api.Get(t.Context(), client.ObjectKey{Name: secretsRole}, binding))
+	w.must(w.tenant.api.Delete(t.Context(), binding))
+
+	chain, key, err := cert.GenerateSelfSignedCertKey("shop.example.com", nil, nil)
+	w.must(err)
+	secret := &v1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: "tls"},
+		Data:       map[string][]byte{v1.TLSCertKey: chain, v1.TLSPrivateKeyKey: key},
+	}
+	w.must(w.tenant.api.Create(t.Context(), secret))
+	w.must(w.tenant.api.Create(t.Context(), &rbacv1.RoleBinding{
+		ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: secretsRole},
+		RoleRef:    binding.RoleRef,
+		Subjects:   binding.Subjects,
+	}))
+
+	t.Log("The agent starts although a listed namespace has no RoleBinding.")
+	w.secretNamespaces = []string{"unbound"}
+	w.start()
+	ing, route := w.createIngress("shop", "web")
+	w.waitForIngressEvent(ing.Name, feedback.ReasonSecretNotAllowed, "secretNamespaces")
+	w.waitFor(w.hub, route, "no certificate", func() bool { return route.Spec.VirtualHosts[0].Certificate == "" })
+
+	w.stop()
+	w.secretNamespaces = []string{"unbound", w.namespace}
+	w.start()
+	w.waitFor(w.hub, route, "a certificate", func() bool { return route.Spec.VirtualHosts[0].Certificate != "" })
+
+	w.must(w.tenant.api.Delete(t.Context(), ing))
+	w.waitForGone(w.tenant, ing)
 }
 
 func TestIngressKeepsAddressOfOtherController(t *testing.T) {

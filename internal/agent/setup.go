@@ -65,6 +65,8 @@ type Options struct {
 	SetupMachines machine.SetupFunc
 	// Ingress enables the sources for Ingresses and Gateway API.
 	Ingress bool
+	// SecretNamespaces limits the Secrets that those sources read.
+	SecretNamespaces syncer.SecretNamespaces
 	// Tunnel lets the hub use this cluster's connectors. It needs the permissions in config/rbac/tunnel.
 	Tunnel bool
 	// TunnelKeyLifetime is how long a connector uses a key. It defaults to 30 days.
@@ -82,7 +84,7 @@ type Options struct {
 // ManagerOptions returns m with the agent's cache, REST mapper, logger and timeouts.
 func ManagerOptions(o Options, m manager.Options) manager.Options {
 	timeout := shutdownTimeout
-	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache(o.Ingress)
+	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache(o)
 	m.Cache.DefaultWatchErrorHandler = o.Watches.HandleError
 	if o.SetupMachines != nil {
 		m.MapperProvider = newManagementRESTMapper
@@ -143,6 +145,8 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
 		KubeProxyPort: cmp.Or(o.KubeProxyPort, nodetargets.DefaultHealthPort),
 		Watches:       o.Watches,
+
+		SecretNamespaces: o.SecretNamespaces,
 	}
 	env.NodePorts = o.NodePorts
 	if env.NodePorts == nil {

@@ -52,7 +52,7 @@ func TestTenantCacheKeepsOnlyAnnotationsInUse(t *testing.T) {
 		}
 		c.object.SetAnnotations(annotations)
 
-		if _, err := tenantCache(true).DefaultTransform(c.object); err != nil {
+		if _, err := tenantCache(Options{Ingress: true}).DefaultTransform(c.object); err != nil {
 			t.Fatal(err)
 		}
 		got := map[string]int{}

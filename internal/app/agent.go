@@ -59,6 +59,8 @@ type AgentOptions struct {
 	Management bool
 	// Ingress also serves Ingresses, which needs the permissions in config/rbac/ingress.
 	Ingress bool
+	// SecretNamespaces, unless it is empty, lists the only namespaces in which Ingress support reads Secrets.
+	SecretNamespaces []string
 	// Tunnel lets the hub use this cluster's connectors. It needs the permissions in config/rbac/tunnel.
 	Tunnel bool
 	// TunnelKeyLifetime is how long a connector uses a key. It defaults to 30 days.
@@ -155,6 +157,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
 		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
 		Ingress: o.Ingress, NodePorts: o.NodePorts, Scheme: scheme, Logger: o.Logger,
+		SecretNamespaces:      o.SecretNamespaces,
 		TrafficMetricsObjects: o.TrafficMetricsObjects,
 		KubeProxyPort:         o.KubeProxyPort,
 		Tunnel:                o.Tunnel,

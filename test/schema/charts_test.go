@@ -3,6 +3,7 @@
 package schema_test
 
 import (
+	"context"
 	"os/exec"
 	"strings"
 	"testing"
@@ -50,6 +51,24 @@ func TestCharts(t *testing.T) {
 		token := client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: credential.SecretName}
 		if err := agent.c.Get(t.Context(), token, &corev1.Secret{}); !apierrors.IsForbidden(err) {
 			t.Errorf("reading Secret %s: got %v, want Forbidden", token, err)
+		}
+	})
+
+	t.Run("the agent reads Secrets only in the listed namespaces", func(t *testing.T) {
+		const values = "--set=ingress.secretNamespaces={default}"
+		for _, chart := range []string{"fairlead", "fairlead-agent"} {
+			if !strings.Contains(helm(t, c, "template", chart, "../../charts/"+chart, chartValues, values), "--secret-namespaces=default") {
+				t.Errorf("chart %s does not set the flag", chart)
+			}
+		}
+
+		applyTemplate(t, c, "fairlead-agent", values)
+		agent := dryRun{t, kubetest.Client(t, c.ConfigFor(t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount))}
+		agent.expect("list", &corev1.Secret{}, "", func(ctx context.Context, _ client.Object) error {
+			return agent.c.List(ctx, &corev1.SecretList{}, client.InNamespace("default"))
+		})
+		if err := agent.c.List(t.Context(), &corev1.SecretList{}, client.InNamespace("kube-system")); !apierrors.IsForbidden(err) {
+			t.Errorf("listing the Secrets of another namespace: got %v, want Forbidden", err)
 		}
 	})
 

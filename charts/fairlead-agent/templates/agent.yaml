@@ -1,7 +1,6 @@
 {{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" list) }}
 {{- if .Values.ingress.enabled }}
-{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
-{{ include "fairlead.files" (dict "root" . "glob" "config/crd/tenant/*.yaml" "skip" list) }}
+{{ include "fairlead.ingressObjects" . }}
 {{- end }}
 {{- $annotations := dict }}
 {{- with .Values.joinToken | trim }}
@@ -18,6 +17,7 @@ data: {kubeconfig: {{ quote . }}}
 {{- end }}
 {{- $args := ternary (list "--ingress") list .Values.ingress.enabled }}
 {{- if (.Values.tunnel).enabled }}{{ $args = append $args "--tunnel" }}{{ end }}
+{{- with .Values.ingress.secretNamespaces }}{{ $args = append $args (printf "--secret-namespaces=%s" (join "," .)) }}{{ end }}
 {{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/agent/service.yaml" "skip" list) }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "annotations" $annotations) }}

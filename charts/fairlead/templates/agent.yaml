@@ -7,9 +7,9 @@
 {{- $args := list "--tenant=local" "--hub-namespace=fairlead-local" }}
 {{- if .Values.ingress.enabled }}
 {{- $args = append $args "--ingress" }}
-{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
-{{ include "fairlead.files" (dict "root" . "glob" "config/crd/tenant/*.yaml" "skip" list) }}
+{{ include "fairlead.ingressObjects" . }}
 {{- end }}
+{{- with .Values.ingress.secretNamespaces }}{{ $args = append $args (printf "--secret-namespaces=%s" (join "," .)) }}{{ end }}
 {{- if eq (include "fairlead.defaultController" .) "false" }}{{ $args = append $args "--default-controller=false" }}{{ end }}
 {{ include "fairlead.files" (dict "root" . "glob" "config/agent/service.yaml" "skip" list) }}
 {{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "without" "--hub-kubeconfig=/etc/fairlead/hub/kubeconfig") }}

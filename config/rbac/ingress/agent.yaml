@@ -83,10 +83,6 @@ rules:
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get]
-# The agent keeps only the certificates, TLS keys and password hashes of Secrets.
-- apiGroups: [""]
-  resources: [secrets]
-  verbs: [list, watch]
 # Manage companion Services for backends without a node port.
 - apiGroups: [""]
   resources: [services]

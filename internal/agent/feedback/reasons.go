@@ -79,6 +79,9 @@ const (
 	ReasonInvalidBackend = "InvalidBackend"
 	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
 	ReasonInvalidCertificate = "InvalidCertificate"
+	// ReasonSecretNotAllowed: the agent may not read the Secrets of that namespace; add it to the agent's
+	// --secret-namespaces, or use the default certificate of the class.
+	ReasonSecretNotAllowed = "SecretNotAllowed"
 	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
 	// namespace, or list the canary's namespace in fairlead.dev/sharing-namespaces on the main Ingress.
 	ReasonNoMainIngress = "NoMainIngress"

@@ -69,6 +69,8 @@ type Env struct {
 	// Pods reads the cached addresses of the tenant cluster's Pods, Nodes and Services. If it is nil,
 	// endpoints and named hosts are not verified.
 	Pods client.Reader
+	// SecretNamespaces says which Secrets Tenant has. Reading any other is an error.
+	SecretNamespaces SecretNamespaces
 	// LookupIP replaces the system's DNS resolver, unless it is nil.
 	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// NodePorts is nil if nothing waits for node ports.

@@ -19,6 +19,8 @@ const (
 	tokenRole = "fairlead-agent-token"
 	// ingressBinding exists if the agent serves Ingresses.
 	ingressBinding = "fairlead-agent-ingress"
+	// secretsBinding does not exist if the agent reads Secrets only in some namespaces.
+	secretsBinding = "fairlead-agent-secrets"
 	// tunnelBinding exists if the cluster has connectors.
 	tunnelBinding = "fairlead-connector-metrics-review"
 )
@@ -65,6 +67,14 @@ func optionalRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.
 			return nil, err
 		}
 		all = append(all, roles...)
+	}
+
+	err := cluster.Get(ctx, client.ObjectKey{Name: secretsBinding}, &rbacv1.ClusterRoleBinding{})
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return slices.DeleteFunc(all, func(o *unstructured.Unstructured) bool { return o.GetName() == secretsBinding }), nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading ClusterRoleBinding %s: %w", secretsBinding, err)
 	}
 	return all, nil
 }

@@ -26,6 +26,8 @@ type input struct {
 	get func(reference, client.Object) bool
 	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
 	assume func(reference) bool
+	// secretNamespaces says which Secrets get can read.
+	secretNamespaces syncer.SecretNamespaces
 	// err is the first error of get. It makes the model unusable.
 	err error
 }
@@ -35,7 +37,7 @@ func (in *input) assumes(ref reference) bool { return in.assume != nil && in.ass
 // newInput returns an input that records the references that it follows, so that changes to other
 // Services, Secrets, ConfigMaps and Namespaces start no pass.
 func (s *source) newInput(ctx context.Context) *input {
-	in := &input{}
+	in := &input{secretNamespaces: s.SecretNamespaces}
 	in.get = func(ref reference, into client.Object) bool {
 		s.references.Store(ref, s.modelNumber) // before the read, so that no change is missed
 		err := s.Tenant.Get(ctx, ref.key, into)

@@ -21,6 +21,9 @@ func (m *model) copySecret(key syncer.Key, convert secretConverter) error {
 	if m.in.assumes(reference{kindSecret, key}) {
 		return nil
 	}
+	if err := m.in.secretNamespaces.Check(key); err != nil {
+		return err
+	}
 
 	copied, err := convert(m.readSecret(key))
 	if err != nil {

@@ -41,7 +41,7 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 	name := hubname.IngressCertificate(key)
 	origin := routing.OriginOf(kindSecret, key)
 
-	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+	secret, err := b.readSecret(ctx, key)
 	if err != nil {
 		return "", err
 	}
@@ -214,7 +214,7 @@ func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v
 func (b *builder) readCertifiedNames(ctx context.Context, ing *networkingv1.Ingress) (map[string]sets.Set[string], error) {
 	names := map[string]sets.Set[string]{}
 	for _, key := range ingressnginx.TLSSecretsOf(ing) {
-		secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+		secret, err := b.readSecret(ctx, key)
 		if err != nil {
 			return nil, err
 		}

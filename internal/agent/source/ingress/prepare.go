@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
@@ -51,6 +52,15 @@ func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainR
 	return p, err
 }
 
+// readSecret returns nil if the Secret does not exist, or if the agent may not read it.
+func (b *builder) readSecret(ctx context.Context, key syncer.Key) (*v1.Secret, error) {
+	if forbidden := b.SecretNamespaces.Check(key); forbidden != nil {
+		b.problems.Add(feedback.ReasonSecretNotAllowed, "A Secret counts as missing because %v", forbidden)
+		return nil, nil
+	}
+	return syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+}
+
 // readCASecret returns the Secret that an annotation names. If it is missing or in another namespace, the
 // result is nil and p records the refusal.
 func (b *builder) readCASecret(ctx context.Context, p *ingressnginx.Prepared, annotation, namespace, reference string) (*v1.Secret, error) {
@@ -60,7 +70,7 @@ func (b *builder) readCASecret(ctx context.Context, p *ingressnginx.Prepared, an
 		return nil, nil
 	}
 
-	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+	secret, err := b.readSecret(ctx, key)
 	if err != nil {
 		return nil, err
 	}

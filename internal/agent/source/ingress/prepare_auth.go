@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/translate"
-	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -26,7 +25,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 	}
 
 	p.Credentials = hubname.IngressPasswords(key.Namespace, key.Name, needs.PasswordsAreMap)
-	secret, err := syncer.Get[*v1.Secret](ctx, b.Tenant, key)
+	secret, err := b.readSecret(ctx, key)
 	if err != nil {
 		return err
 	}
