@@ -12,6 +12,7 @@ import (
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -79,7 +80,7 @@ func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v
 	isLocked := class.HasLock(ingressv1.LockAuthenticator)
 	rewrites := rule.RewritePath != ""
 	switch {
-	case challengePath.MatchString(e.path) && !rewrites && !isLocked:
+	case t.matchesOnlyChallenges(e) && !rewrites && !isLocked:
 		removeAuthentication(rule, authKinds{passwords: true, authenticator: true})
 	case t.inherited == (authKinds{}) || !t.isListed(e, "noAuthPaths", class.NoAuthPaths):
 	case rewrites && isLocked:
@@ -88,6 +89,12 @@ func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v
 	default:
 		removeAuthentication(rule, t.inherited)
 	}
+}
+
+// matchesOnlyChallenges reports whether e is for a certificate authority, which cannot authenticate. cert-manager
+// can add the path of one challenge to an Ingress whose paths are expressions.
+func (s *settings) matchesOnlyChallenges(e entry) bool {
+	return challengePath.MatchString(e.path) || s.staysWithin(e, []string{lb.ACMEChallengePath})
 }
 
 // isListed is like staysWithin. It also reports a path that only seems to be covered by the named field.

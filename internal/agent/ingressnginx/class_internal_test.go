@@ -150,6 +150,7 @@ func TestEveryExemptionRemovesIdentityHeaders(t *testing.T) {
 		"own authenticator": {siteRoot, "auth-url=http://b.test"},
 		"solver":            {solverPath},
 		"challenge":         {solverPath, siteRoot},
+		"all challenges":    {"a.test Prefix /.well-known/acme-challenge web"},
 		"noAuthPaths":       {"a.test Prefix /health web"},
 	} {
 		if rule := translateIn(class, lines...).Hosts[0].Rules[0]; !removes(rule.RequestHeaders, "x-user") {

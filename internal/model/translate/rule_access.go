@@ -16,14 +16,14 @@ import (
 const defaultBurstMultiplier = 5
 
 func (c *ruleConverter) convertAuthentication() error {
-	if in := c.in.BasicAuth; in != nil && !c.servesOnlyChallenges() {
+	if in := c.in.BasicAuth; in != nil {
 		if !isPrintable(in.Realm) || strings.ContainsAny(in.Realm, `"\`) {
 			return errors.New("the realm has a quote, a backslash or a character that is not ASCII; remove it")
 		}
 		c.out.BasicAuth = &lb.BasicAuth{Realm: in.Realm, Credentials: in.Credentials}
 	}
 
-	if in := c.in.ExternalAuth; in != nil && (!isSubrequest(in) || !c.servesOnlyChallenges()) {
+	if in := c.in.ExternalAuth; in != nil {
 		auth, err := c.externalAuth(in)
 		if err != nil {
 			return err
@@ -33,17 +33,6 @@ func (c *ruleConverter) convertAuthentication() error {
 
 	c.out.SatisfyAny = c.in.SatisfyAny && c.out.Authenticates()
 	return nil
-}
-
-func isSubrequest(auth *v1alpha1.ExternalAuth) bool {
-	return auth.Style == "" || auth.Style == v1alpha1.ExternalAuthSubrequest
-}
-
-// servesOnlyChallenges reports whether the rule's backend gets only HTTP-01 challenges. A certificate
-// authority cannot authenticate, so ingress-nginx exempts such rules too.
-func (c *ruleConverter) servesOnlyChallenges() bool {
-	rewrites := c.in.RewritePath != "" || c.in.RewritePrefix != ""
-	return !rewrites && c.out.MatchesOnlyChallenges()
 }
 
 func (c *ruleConverter) externalAuth(in *v1alpha1.ExternalAuth) (*lb.ExternalAuth, error) {
