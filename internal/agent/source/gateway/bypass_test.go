@@ -1,14 +1,21 @@
 package gateway_test
 
 import (
+	"maps"
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
+
+const otherEndpoints = `{metadata: {labels: {kubernetes.io/service-name: other,
+  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}},
+  addressType: IPv4, ports: [{port: 8080, protocol: TCP}], endpoints: [{addresses: [10.244.0.5]}]}`
 
 // countEvents counts the events that an API server would store, which is one for each name.
 func (f *fixture) countEvents(reason string) int {
@@ -53,9 +60,7 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 				s := newShop(f)
 				s.create(&v1.Service{}, "other", `{metadata: {annotations: {fairlead.dev/target-type: `+c.targetType+`}},
   spec: {type: `+c.serviceType+`, selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}}`)
-				s.create(&discoveryv1.EndpointSlice{}, "other", `{metadata: {labels: {kubernetes.io/service-name: other,
-  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}},
-  addressType: IPv4, ports: [{port: 8080, protocol: TCP}], endpoints: [{addresses: [10.244.0.5]}]}`)
+				s.create(&discoveryv1.EndpointSlice{}, "other", otherEndpoints)
 				s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
 				c.restrict(s)
 				s.patch(s.route, newHostname)
@@ -72,4 +77,32 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTenantCanRefuseNodePortBypass(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		hasTargets := func() bool { return !maps.Equal(s.servedRoute().Spec.Backends[0].Selector, routing.NoTargets()) }
+		other := &v1.Service{}
+		s.create(other, "other", `spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}`)
+		s.create(&discoveryv1.EndpointSlice{}, "other", otherEndpoints)
+		s.patch(s.route, `spec: {rules: [{`+otherBackend+`}]}`)
+		s.changeSettings(func(settings *fakeSettings) { settings.tenant.NodePortBypass = v1alpha1.NodePortBypassRefuse })
+		s.advance(time.Minute)
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
+
+		s.createPolicy("office", onRoute, officeOnly)
+		s.advance(time.Minute)
+		s.expectRoute(feedback.ConditionProgrammed, "False/NodePortBypass", "Service other gets no traffic")
+		if services := s.list(s.tenant, &v1.ServiceList{}); hasTargets() || len(services) != 2 {
+			s.Errorf("got the backends %+v and %d Services, want neither targets nor a companion", s.servedRoute().Spec.Backends, len(services))
+		}
+
+		s.patch(other, `metadata: {annotations: {fairlead.dev/target-type: Pod}}`)
+		s.advance(time.Minute)
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed")
+		if !hasTargets() {
+			s.Error("the route has no Pod targets")
+		}
+	})
 }

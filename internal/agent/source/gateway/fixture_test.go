@@ -68,6 +68,9 @@ var newScheme = sync.OnceValues(func() (*runtime.Scheme, error) {
 // delays start a pass, as in the agent.
 type fixture struct {
 	*testing.T
+	// secretNamespaces takes effect when the source starts.
+	secretNamespaces syncer.SecretNamespaces
+
 	scheme      *runtime.Scheme
 	tenant, hub *fakeCluster
 	settings    *fakeSettings
@@ -130,6 +133,8 @@ func (f *fixture) start() {
 		Emit:       f.emit,
 		Log:        slog.New(slog.DiscardHandler),
 		Metrics:    syncer.NewMetrics(golden.Tenant),
+
+		SecretNamespaces: f.secretNamespaces,
 	})
 	controller := f.source.Controllers()[0]
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())

@@ -3,6 +3,7 @@ package gateway
 // This file validates RoutePolicies and attaches them to their targets. http_policy.go applies them.
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -117,7 +118,7 @@ func (m *model) convertBasicAuth(p *routePolicy) error {
 		return copyPasswords(name, key, secret)
 	})
 	if err != nil {
-		return err
+		return fmt.Errorf("the Secret %s %w", key, err)
 	}
 	p.settings.BasicAuth = &v1alpha1.BasicAuth{Realm: auth.Realm, Credentials: name, CredentialsVersion: version}
 	return nil
@@ -126,11 +127,11 @@ func (m *model) convertBasicAuth(p *routePolicy) error {
 // copyPasswords returns the RouteCertificate for the Secret with the given key. secret may be nil.
 func copyPasswords(name string, key syncer.Key, secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 	if secret == nil {
-		return nil, fmt.Errorf("the Secret %s does not exist; create it, or correct spec.basicAuth.secretName", key)
+		return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
 	}
 	passwords, err := routing.PasswordFile(secret, false)
 	if err != nil {
-		return nil, fmt.Errorf("the Secret %s %w", key, err)
+		return nil, err
 	}
 
 	return &v1alpha1.RouteCertificate{

@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	v1 "k8s.io/api/core/v1"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -136,6 +137,20 @@ func TestInvalidRoutePolicyFailsClosed(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestRoutePolicyCannotUseSecretOfUnlistedNamespace(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.secretNamespaces = []string{"other"}
+		s := newShop(f)
+		s.create(&v1.Secret{Data: map[string][]byte{"auth": []byte("ada:{PLAIN}secret")}}, "users", `type: Opaque`)
+		s.createPolicy("login", onRoute, `basicAuth: {secretName: users}`)
+
+		if copies := s.list(s.hub, &v1alpha1.RouteCertificateList{}); len(copies) > 0 {
+			s.Errorf("got the copies %v", copies)
+		}
+		s.expectRoute(feedback.ConditionProgrammed, "False/UnsupportedValue", "secretNamespaces")
+	})
 }
 
 func TestRoutePolicyFollowsItsSecret(t *testing.T) {

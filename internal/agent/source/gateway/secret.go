@@ -17,11 +17,12 @@ type secretUse struct {
 }
 
 // copySecret adds a copy of a Secret to the model. The hub gets it only after a call of useCertificate.
+// The error completes a sentence about the Secret.
 func (m *model) copySecret(key syncer.Key, convert secretConverter) error {
 	if m.in.assumes(reference{kindSecret, key}) {
 		return nil
 	}
-	if err := m.in.secretNamespaces.Check(key); err != nil {
+	if err := m.in.secretNamespaces.Check(key.Namespace); err != nil {
 		return err
 	}
 

@@ -54,8 +54,8 @@ func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainR
 
 // readSecret returns nil if the Secret does not exist, or if the agent may not read it.
 func (b *builder) readSecret(ctx context.Context, key syncer.Key) (*v1.Secret, error) {
-	if forbidden := b.SecretNamespaces.Check(key); forbidden != nil {
-		b.problems.Add(feedback.ReasonSecretNotAllowed, "A Secret counts as missing because %v", forbidden)
+	if forbidden := b.SecretNamespaces.Check(key.Namespace); forbidden != nil {
+		b.problems.Add(feedback.ReasonSecretNotAllowed, "Secret %s counts as missing because it %v", key, forbidden)
 		return nil, nil
 	}
 	return syncer.Get[*v1.Secret](ctx, b.Tenant, key)
