@@ -294,7 +294,7 @@ spec:
                   tls:
                     description: |-
                       tls holds the default TLS versions and ciphers for the clients of Ingresses and Gateways. Tenants can
-                      override each field. It needs the Envoy data plane.
+                      override each field, but cannot lower a minVersion that is set here. It needs the Envoy data plane.
                     properties:
                       cipherSuites:
                         description: cipherSuites lists the cipher suites for TLS

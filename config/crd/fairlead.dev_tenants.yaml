@@ -219,6 +219,15 @@ spec:
                 - message: 'namespace must be a DNS label: lowercase letters, digits
                     and hyphens, such as prod-eu'
                   rule: '!format.dns1123Label().validate(self).hasValue()'
+              nodePortBypass:
+                description: |-
+                  nodePortBypass applies to Ingresses and Gateway API routes with authentication or source ranges, which
+                  a backend's node port would bypass. With Refuse, such a backend gets no traffic, and the agent opens no
+                  node port for it. Defaults to Warn.
+                enum:
+                - Warn
+                - Refuse
+                type: string
               quota:
                 default: {}
                 description: TenantQuota limits a Tenant's resources. The defaults

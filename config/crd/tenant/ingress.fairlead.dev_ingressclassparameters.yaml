@@ -206,10 +206,34 @@ spec:
                   The default is that of the cluster.
                 maxLength: 253
                 type: string
+              locks:
+                description: locks lists the settings that no Ingress can weaken.
+                  An Ingress that tries answers with status 503.
+                items:
+                  description: Lock names a setting of a class that its Ingresses
+                    cannot weaken.
+                  enum:
+                  - Authenticator
+                  - AllowList
+                  - MinTLSVersion
+                  type: string
+                maxItems: 3
+                type: array
+                x-kubernetes-list-type: set
+              namespaces:
+                description: namespaces lists the namespaces whose Ingresses can use
+                  the class. By default, all can.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 1024
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: set
               noAuthPaths:
                 description: |-
-                  noAuthPaths lists path prefixes. The Ingress paths that start with one need no password and no
-                  external authentication.
+                  noAuthPaths lists path prefixes, which match whole segments. An Ingress path within one skips the
+                  password and the authenticator in defaultAnnotations, but not those of its Ingress.
                 items:
                   maxLength: 256
                   pattern: ^/
@@ -218,8 +242,9 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               noRedirectPaths:
-                description: noRedirectPaths lists path prefixes. The Ingress paths
-                  that start with one are not redirected to HTTPS.
+                description: |-
+                  noRedirectPaths lists path prefixes, which match whole segments. An Ingress path within one is not
+                  redirected to HTTPS.
                 items:
                   maxLength: 256
                   pattern: ^/

@@ -35,6 +35,8 @@ func reasonText(reason string) string {
 		return "The proxy cannot set up announcement on its host; see the message, and check that the proxy has CAP_NET_ADMIN and CAP_NET_RAW."
 	case "ApplyFailed":
 		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
+	case "AuthenticatorNotVerified":
+		return "The certificate of an HTTPS auth-url is not verified; name its CA with fairlead.dev/auth-ca-secret, on the Ingress or in the defaults of its class."
 	case "BGPSessionDown":
 		return "A BGP session is not established; compare the password and AS numbers in the ProxyPool with the router's configuration."
 	case "BackendFailing":
@@ -140,7 +142,7 @@ func reasonText(reason string) string {
 	case "InvalidCertificate":
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
 	case "InvalidIngressClass":
-		return "The parameters of the IngressClass are missing, invalid or cannot be met, so its Ingresses serve no requests; correct the IngressClass or its IngressClassParameters."
+		return "The parameters of the IngressClass are missing, invalid or cannot be met, or exclude the namespace, so the Ingress serves no requests; correct the IngressClass or its IngressClassParameters."
 	case "LeaseExpired":
 		return "The proxy has stopped renewing its Lease; check that it is running and can reach the hub."
 	case "LoadBalancerBypassed":
@@ -265,6 +267,8 @@ func reasonText(reason string) string {
 		return "The endpoint's host resolves to none of the LoadBalancer's addresses; correct its DNS record, or wait for the old record to expire."
 	case "Restoring":
 		return "Dynamic allocation and release are paused for the pool; set spec.restoring to false once all proxies and agents have reconnected."
+	case "SecretNotAllowed":
+		return "The agent may not read the Secrets of that namespace; add it to the agent's --secret-namespaces, or use the default certificate of the class."
 	case "ServiceRejected":
 		return "The hub's API server rejected the Service that implements this LoadBalancer; fix the error in the message, or use another class."
 	case "ServicesMissing":
