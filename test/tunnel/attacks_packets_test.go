@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,7 +32,8 @@ import (
 )
 
 const (
-	attackTTL = 99
+	attackTTL    = 99
+	removeFilter = "tc filter delete dev fairlead-tunnel ingress"
 	// observer counts the packets with attackTTL before and after the proxy's rules.
 	observer = `nft 'table inet observer {
 	counter arrived {}; counter admitted {}
@@ -184,7 +186,7 @@ func (r *rogue) sync(limit time.Duration) error {
 type outcome string
 
 const (
-	droppedByWireGuard outcome = "dropped by WireGuard"
+	droppedByInterface outcome = "dropped by WireGuard or the tc filter"
 	droppedByRules     outcome = "dropped by the rules"
 	admitted           outcome = "admitted"
 )
@@ -203,7 +205,7 @@ func (r *rogue) send(t *testing.T, packets ...[]byte) outcome {
 	case counted("arrived"):
 		return droppedByRules
 	}
-	return droppedByWireGuard
+	return droppedByInterface
 }
 
 func dialUDP(t *testing.T, host *netns.Namespace, to netip.AddrPort) net.Conn {
@@ -233,7 +235,14 @@ func (f attacks) rawPackets(t *testing.T) {
 	}
 
 	at, parse := netip.AddrPortFrom, netip.MustParseAddrPort
-	own, client := parse(r.flow.RemoteAddr().String()), localAddress(r.flow)
+	inTunnel := func(conn net.Conn) netip.AddrPort {
+		translated := at(config.Proxies[0].Address, localAddress(conn).Port())
+		if localAddress(conn).Addr().Is6() {
+			return ipv6(translated)
+		}
+		return translated
+	}
+	own, client := parse(r.flow.RemoteAddr().String()), inTunnel(r.flow)
 	proxy, daemon := at(client.Addr(), 2222), parse("10.1.0.11:2222")
 	victim := f.fromProxies(t, f.victim, lan.HTTPPort)[0].Address
 	pings := at(proxy.Addr(), ping.Port)
@@ -244,6 +253,19 @@ func (f attacks) rawPackets(t *testing.T) {
 	expect("ControlFragments", admitted, fragments(udp(own, client, "reply"))...)
 	expect("ControlPortUnreachable", admitted, ownError(3, 3))
 
+	// These two defenses remain if the ruleset is flushed while the proxy is stopped.
+	ownSockets := at(localAddress(r.flow).Addr(), 2222)
+	toHost := [][]byte{udp(own, daemon, "x"), udp(own, ownSockets, "x"), udp(ipv6(own), ipv6(ownSockets), "x"), udp(ipv6(own), parse("[fd02::50]:8080"), "x")}
+	expect("FilterWithoutRules", droppedByInterface, toHost...)
+	if routes := shell(t, host, "ip route show table local dev fairlead-tunnel"); slices.Contains(strings.Fields(routes), proxy.Addr().String()) {
+		t.Errorf("the filter admits %s, which is an address of the host:\n%s", proxy.Addr(), routes)
+	}
+
+	// The rules must also hold without the filter.
+	shell(t, host, removeFilter)
+	for i, packet := range toHost {
+		expect(fmt.Sprint("ControlWithoutFilter", i), droppedByRules, packet)
+	}
 	expect("SYNToProxy", droppedByRules, tcp(own, proxy, header.TCPFlagSyn))
 	expect("SYNToSecondLane", droppedByRules, tcp(own, at(tunneladdr.OnLane(proxy.Addr(), 1), 2222), header.TCPFlagSyn))
 	expect("SYNToHost", droppedByRules, tcp(own, daemon, header.TCPFlagSyn))
@@ -266,7 +288,7 @@ func (f attacks) rawPackets(t *testing.T) {
 
 	var forged [][]byte
 	for _, to := range []netip.AddrPort{victim, ipv6(victim)} {
-		from := localAddress(dialUDP(t, host, to))
+		from := inTunnel(dialUDP(t, host, to))
 		for lane := range tunneladdr.Lanes {
 			quoted := at(tunneladdr.OnLane(from.Addr(), lane), from.Port())
 			if to.Addr().Is4() {
@@ -277,9 +299,9 @@ func (f attacks) rawPackets(t *testing.T) {
 		}
 	}
 	expect("ICMPAboutOtherTenant", droppedByRules, forged...)
-	expect("SpoofedAlias", droppedByWireGuard, udp(victim, client, "x"), udp(ipv6(victim), ipv6(client), "x"))
-	expect("SpoofedHubAddress", droppedByWireGuard, udp(parse("10.2.0.50:53"), daemon, "x"))
-	expect("SpoofedPing", droppedByWireGuard, udp(at(ping.Address(tunneladdr.BlockOf(victim.Addr()), 0, 0), ping.Port), pings, stopped))
+	expect("SpoofedAlias", droppedByInterface, udp(victim, client, "x"), udp(ipv6(victim), ipv6(client), "x"))
+	expect("SpoofedHubAddress", droppedByInterface, udp(parse("10.2.0.50:53"), daemon, "x"))
+	expect("SpoofedPing", droppedByInterface, udp(at(ping.Address(tunneladdr.BlockOf(victim.Addr()), 0, 0), ping.Port), pings, stopped))
 
 	reply, looseRoute := udp(own, client, "x"), []byte{1, 131, 7, 4, 10, 2, 0, 50}
 	expect("SourceRoutedReply", droppedByRules, seal(slices.Concat([]byte{0x47}, reply[1:20], looseRoute, reply[20:])))
@@ -307,8 +329,12 @@ func (r *rogue) attackDuringFlush(t *testing.T, from, to netip.AddrPort) {
 		return errors.Join(err, r.sync(time.Second))
 	})
 
-	// The rules match the interface's name, so this control shows that nothing else stops the packets.
+	// The rules match the interface's name, so after a change of that name only the repaired filter stops packets.
 	inject(t, r.proxy, lan.Fault{Cause: "ip link set fairlead-tunnel name open", Repair: "ip link set open name fairlead-tunnel"})
+	r.Outbound <- udp(from, to, "attack without rules")
+	time.Sleep(200 * time.Millisecond)
+
+	shell(t, r.proxy, "tc filter delete dev open ingress")
 	r.Outbound <- udp(from, to, "control")
 	buffer := make([]byte, 100)
 	listener.SetDeadline(time.Now().Add(timeout))

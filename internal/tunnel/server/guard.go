@@ -17,7 +17,7 @@ type guard struct {
 	exists bool
 }
 
-func (g *guard) ensure(device string, families []family, groups []uint32) error {
+func (g *guard) ensure(device string, families []family) error {
 	if g.exists {
 		return nil
 	}
@@ -35,8 +35,9 @@ func (g *guard) ensure(device string, families []family, groups []uint32) error 
 	forward := nft.FilterChain("only_load_balancers", unix.NF_INET_FORWARD, netfilter.PriorityTunnelForward+1)
 	forward.Add(nft.OutputName().Is(name...), isForeign(), nft.Drop())
 
-	send := nft.FilterChain("only_proxies", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelLeave+1)
-	send.Add(nft.OutputName().Is(name...), nft.HasState(nft.StateNew), isFromOtherGroup(groups), isForeign(), nft.Drop())
+	// A flow that starts without the main table would stay untranslated, and that of the pings never expires.
+	send := nft.FilterChain("only_translated", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelLeave+1)
+	send.Add(nft.OutputName().Is(name...), nft.HasState(nft.StateNew), nft.LacksStatus(nft.StatusSNAT), nft.Drop())
 
 	var b nl.Batch
 	table := nft.Table{Family: unix.NFPROTO_INET, Name: device + "-guard"}

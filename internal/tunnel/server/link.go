@@ -82,8 +82,16 @@ func checkRange(own netlink.Link, aliases netip.Prefix) error {
 	return conflict
 }
 
-// sources returns the proxy's address in the forms that the interface supports, IPv4 first.
-func sources(name string, address netip.Addr) []netip.Addr {
+// localAddress returns the source address of the host's own sockets. It never enters a tunnel, because NAT
+// replaces it with the proxy's address on a lane; filter.go gives the reason. It may therefore equal the address
+// of another proxy. It changes with the proxy's own, so that the pings do not keep an outdated translation.
+func localAddress(config tunnel.ServerConfig) netip.Addr {
+	return tunneladdr.Alias(tunneladdr.BlockOf(config.Address), tunneladdr.IndexOf(config.Address)^1)
+}
+
+// sources returns localAddress in the forms that the interface supports, IPv4 first.
+func sources(name string, config tunnel.ServerConfig) []netip.Addr {
+	address := localAddress(config)
 	disabled, err := os.ReadFile("/proc/sys/net/ipv6/conf/" + name + "/disable_ipv6")
 	if err != nil || strings.TrimSpace(string(disabled)) != "0" {
 		return []netip.Addr{address}
@@ -91,9 +99,13 @@ func sources(name string, address netip.Addr) []netip.Addr {
 	return []netip.Addr{address, tunneladdr.IPv6(address)}
 }
 
-// configureLink is idempotent. The address on lane 1 exists only in conntrack.
+// configureLink is idempotent. The addresses on the two lanes exist only in conntrack.
 func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
-	// The filter must be loose, because replies can have the mark of a return path.
+	if err := attachFilter(link, config.Address); err != nil {
+		return err
+	}
+
+	// The reverse path filter must be loose, because replies can have the mark of a return path.
 	const rpFilter, loose, queueLength = 8, 2, 4096
 	index := link.Attrs().Index
 	err := errors.Join(
@@ -106,7 +118,7 @@ func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 		return err
 	}
 
-	ranges, own := tunneladdr.BothForms(config.AliasRange), sources(link.Attrs().Name, config.Address)
+	ranges, own := tunneladdr.BothForms(config.AliasRange), sources(link.Attrs().Name, config)
 	for i, source := range own {
 		// The scope in IPv4, and deprecation in IPv6, keep the host from using the address elsewhere.
 		address := &netlink.Addr{IPNet: tunnel.IPNet(hostPrefix(source)), Scope: unix.RT_SCOPE_LINK}
@@ -142,7 +154,7 @@ func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 
 // checkRoutes fails unless the host sends aliases to an interface.
 func checkRoutes(link netlink.Link, config tunnel.ServerConfig) error {
-	for _, source := range sources(link.Attrs().Name, config.Address) {
+	for _, source := range sources(link.Attrs().Name, config) {
 		routes, err := netlink.RouteGet(tunneladdr.OnLane(source, 1).AsSlice())
 		if err != nil || len(routes) == 0 || routes[0].LinkIndex != link.Attrs().Index || !routes[0].Src.Equal(source.AsSlice()) {
 			return fmt.Errorf("the host does not route the alias range %s to %s; check `ip rule`", config.AliasRange, link.Attrs().Name)

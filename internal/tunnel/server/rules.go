@@ -22,6 +22,9 @@ import (
 // repliesPerSecond limits each connector, because all share the socket for pings.
 const repliesPerSecond = 30
 
+// laneBit is set in the addresses on lane 1.
+const laneBit = 0x8000
+
 type family struct {
 	nft.IP
 	form            func(netip.Addr) netip.Addr
@@ -111,7 +114,7 @@ func newRules(name string, groups []uint32) *rules {
 
 // chains refers to the device by name, so that the rules can precede it.
 func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
-	const laneBit, loopbackIndex = 0x8000, 1
+	const loopbackIndex = 1
 	name := interfaceName(r.table.Name)
 	entering, leaving := nft.InputName().Is(name...), nft.OutputName().Is(name...)
 	drop := nft.Join(nft.CountInRule(), nft.Drop())
@@ -285,7 +288,7 @@ func (r *rules) modified() bool {
 
 // ensure replaces the table unless it is intact and has the right addresses.
 func (r *rules) ensure(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
-	if err := r.guard.ensure(r.table.Name, r.families, r.groups); err != nil {
+	if err := r.guard.ensure(r.table.Name, r.families); err != nil {
 		return err
 	}
 	current := r.verifier != nil && r.address == config.Address && r.aliases == config.AliasRange

@@ -283,7 +283,7 @@ func (s *Server) lanes() map[netip.Prefix]int {
 
 func (s *Server) listen() error {
 	const bufferSize = 8 << 20
-	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(s.config.Address, ping.Port))
+	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(localAddress(*s.config), ping.Port))
 	if s.socket != nil && s.socket.LocalAddr().String() == address.String() {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -288,6 +289,22 @@ func TestServerRepairsAndRemovesHostState(t *testing.T) {
 	})
 }
 
+func TestTunnelFollowsNewAddress(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.config.Address = l.config.Address.Next()
+		l.must(l.server.Configure(l.config))
+		l.await("the loss of both connectors", func() bool { return len(l.server.Unreachable()["a"]) == tunneladdr.Lanes })
+
+		for lane, c := range l.connectors {
+			l.configs[lane].Proxies = slices.Clone(l.configs[lane].Proxies)
+			l.configs[lane].Proxies[0].Address = l.config.Address
+			l.must(c.Configure(l.configs[lane]))
+		}
+		l.await("both connectors", func() bool { return len(l.server.Unreachable()["a"]) == 0 })
+		l.echo(l.dial("tcp", l.aliases[0], echoPort), 1)
+	})
+}
+
 func TestBareSYNsDoNotPileUp(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.shell(`nft 'table ip flood { chain input { type filter hook input priority 0; ip saddr 240.1.0.2 tcp dport < 1000 drop; }; }'`)
@@ -322,7 +339,7 @@ func TestOnlyLoadBalancersAreForwarded(t *testing.T) {
 			ip daddr 10.2.0.0/24 dnat to 240.1.0.2; }; }'`)
 
 		// 10.2.0.2 stands for a Service of the hub, and 10.2.0.3 for a load balancer that targets its node port.
-		for _, address := range []string{"10.2.0.2:80", "10.2.0.3:80", "240.1.0.2:80", "240.0.0.2:80"} {
+		for _, address := range []string{"10.2.0.2:80", "10.2.0.3:80", "240.1.0.2:80", "240.0.0.2:80", "240.0.0.3:80"} {
 			if _, err := client.Dial(l.Context(), net.Dialer{Timeout: 300 * time.Millisecond}, "tcp", address); err == nil {
 				l.Errorf("a neighbor reached %s", address)
 			}

@@ -21,6 +21,7 @@ const (
 // Bits for HasStatus.
 const (
 	StatusAssured = 1 << 2
+	StatusSNAT    = 1 << 4
 	StatusDNAT    = 1 << 5
 )
 
@@ -110,6 +111,9 @@ func LacksState(bits uint32) Rule { return conntrack(expr.CtKeySTATE, 4).HasNone
 
 // HasStatus matches if the conntrack status has one of the bits.
 func HasStatus(bits uint32) Rule { return conntrack(expr.CtKeySTATUS, 4).HasAny(Host32(bits)...) }
+
+// LacksStatus matches if the conntrack status has none of the bits.
+func LacksStatus(bits uint32) Rule { return conntrack(expr.CtKeySTATUS, 4).HasNone(Host32(bits)...) }
 
 // HasLabel matches the connections that have a conntrack label, from 0 to 127.
 func HasLabel(label int) Rule {
