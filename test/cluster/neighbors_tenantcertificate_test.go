@@ -14,7 +14,7 @@ func TestTenantCertificate(t *testing.T) {
 		bind       = "127.0.0.1:53"
 		host       = "shop.tenant.lb.example.com"
 		secret     = "fairlead-default-certificate"
-		manifest   = "<(sed s/prod-eu/tenant/ examples/tenant-certificate.yaml)"
+		manifest   = "<(sed s/prod-eu/tenant/ examples/cert-manager/tenant-certificate.yaml)"
 		agentInHub = "system:serviceaccount:tenant:fairlead-agent"
 	)
 	tenant := setupNeighbors(t)
