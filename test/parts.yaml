@@ -145,10 +145,11 @@ long:
   packages: [test/schema]
   covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
 - name: integration
-  about: A rotation of the hub's CA, a restored hub, and the replacement of a proxy
+  about: A rotation of the hub's CA, a restored hub, a hostile join, and the replacement of a proxy
   needs: [build, kube]
   packages: [test/integration]
-  covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement]
+  covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement,
+    internal/install, internal/manager/controller/autojoin]
 - name: agent-neighbors
   about: Namespaces that exhaust the resources of their agent
   needs: [kube]

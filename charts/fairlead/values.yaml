@@ -168,6 +168,9 @@ autoJoin:
   server: ""
   # The namespaces whose Clusters can join. The manager can read all Secrets in them.
   namespaces: []
+  # The networks of those Clusters' nodes, as CIDRs. Their authors can publish hosts in these networks.
+  # A Cluster with other nodes needs a tunnel.
+  networks: []
 
 # The Jobs that Helm runs for the release. They have the manager's nodeSelector and tolerations.
 hooks:

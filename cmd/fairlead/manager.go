@@ -39,6 +39,9 @@ manager, but new ones stay pending.`,
 	f.StringVar(&o.TunnelAliasRange, "tunnel-alias-range", tunneladdr.DefaultAliasRange,
 		"unused IPv4 CIDR that stands for tunneled Pods on the proxy hosts; it needs one /16 for each tunnel, and one more")
 	f.StringVar(&o.AutoJoinServer, "auto-join-server", "", "URL at which agents reach the hub; if set, Cluster API Clusters with the label fairlead.dev/join=true become tenants, which needs more permissions (Helm value autoJoin.server, or config/rbac/auto-join)")
+	f.StringSliceVar(&o.AutoJoinNamespaces, "auto-join-namespaces", nil, "namespaces whose labeled Clusters become tenants (default: none)")
+	f.StringSliceVar(&o.AutoJoinNetworks, "auto-join-networks", nil,
+		"CIDRs within which those Clusters get the subnets of their nodes as target ranges (default: none, so they need a tunnel)")
 	f.StringVar(&o.DNSResolver, "dns-resolver", "", "host:port of the DNS server that the DNSResolvable condition asks (default: the system's resolver)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes and joining Clusters to point to loopback and link-local addresses")
 	f.StringVar(&o.ProxyPlacement.DaemonSet, "daemonset", "", "the proxies' DaemonSet in fairlead-hosts whose nodes the manager chooses, which needs config/rbac/proxy-placement (default: none)")

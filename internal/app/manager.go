@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/internal/manager/controller/autojoin"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/manager/leader"
@@ -64,6 +66,10 @@ type ManagerOptions struct {
 	AllowLocalControlPlanes bool
 	// AutoJoinServer is the hub's URL for the agents of labeled Clusters, or "" to ignore the label.
 	AutoJoinServer string
+	// AutoJoinNamespaces lists the namespaces whose Clusters can join.
+	AutoJoinNamespaces []string
+	// AutoJoinNetworks lists the CIDRs that contain all target ranges of those Clusters.
+	AutoJoinNetworks []string
 	// DNSResolver is the host and port of the DNS server for DNSResolvable, or "" for the system's.
 	DNSResolver string
 	// TunnelAliasRange is the IPv4 CIDR for the aliases of tunneled targets, or "" for the default.
@@ -72,12 +78,27 @@ type ManagerOptions struct {
 	ProxyPlacement proxyplacement.Options
 }
 
+func (o *ManagerOptions) autoJoin() (autojoin.Options, error) {
+	options := autojoin.Options{Server: o.AutoJoinServer, Namespaces: o.AutoJoinNamespaces}
+	for _, text := range o.AutoJoinNetworks {
+		network, err := netip.ParsePrefix(text)
+		if err != nil {
+			return options, fmt.Errorf("--auto-join-networks must list CIDRs, such as 10.1.0.0/16: %w", err)
+		}
+		options.Networks = append(options.Networks, network.Masked())
+	}
+	return options, nil
+}
+
 // RunManager runs the manager until ctx is canceled.
 func RunManager(ctx context.Context, o ManagerOptions) error {
 	if _, _, err := net.SplitHostPort(o.DNSResolver); err != nil && o.DNSResolver != "" {
 		return fmt.Errorf("--dns-resolver must be a host and a port, such as 192.0.2.53:53: %w", err)
 	}
 	if _, err := tunnel.ParseAliasRange(o.TunnelAliasRange); err != nil {
+		return err
+	}
+	if _, err := o.autoJoin(); err != nil {
 		return err
 	}
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "manager")
@@ -157,6 +178,10 @@ func newManager(
 	if err != nil {
 		return nil, err
 	}
+	autoJoin, err := o.autoJoin()
+	if err != nil {
+		return nil, err
+	}
 	registry := prometheus.NewRegistry()
 	controllers := hubmanager.Options{
 		Logger:                  o.Logger,
@@ -166,7 +191,7 @@ func newManager(
 		WriteFence:              fence,
 		Intervals:               o.Intervals,
 		AllowLocalControlPlanes: o.AllowLocalControlPlanes,
-		AutoJoinServer:          o.AutoJoinServer,
+		AutoJoin:                autoJoin,
 		DNSResolver:             o.DNSResolver,
 		TunnelAliasRange:        aliasRange,
 		ProxyPlacement:          o.ProxyPlacement,

@@ -166,9 +166,10 @@ func decodeOutput[T any](t *testing.T, out string) T {
 // unexpectedResult describes the first check that should have passed.
 func unexpectedResult(r check.Report) error {
 	for _, c := range r.Checks {
-		// The test API servers run without API Priority and Fairness, and the fleet opts in to the
-		// Service backend, so these warnings are expected.
-		expected := strings.HasPrefix(c.Object, "PriorityLevelConfiguration") || c.Object == "ClusterRoleBinding fairlead-service-backend"
+		// The test API servers run without API Priority and Fairness, the fleet opts in to the
+		// Service backend, and its Nodes have loopback addresses, so these warnings are expected.
+		expected := strings.HasPrefix(c.Object, "PriorityLevelConfiguration") || c.Object == "ClusterRoleBinding fairlead-service-backend" ||
+			strings.Contains(c.Message, "has loopback")
 		if c.State != output.OK && !(c.State == output.Warning && expected) {
 			return fmt.Errorf("%+v", c)
 		}
@@ -177,7 +178,7 @@ func unexpectedResult(r check.Report) error {
 }
 
 func testCheckHealthy(t *testing.T, s *testEnv) {
-	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 2 warnings", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
+	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 4 warnings", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
 
 	// The proxies report closed node ports while the Pods start.
 	var r check.Report
@@ -338,7 +339,7 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 		t.Error("check modified the ClusterRole")
 	}
 	kubetest.Must(t, rbac.InstallHub(t.Context(), s.Hub.RESTConfig()))
-	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 2 warnings")
+	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 4 warnings")
 }
 
 // testTrafficFailures checks how a Service that cannot carry traffic is reported. It uses the

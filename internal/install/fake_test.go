@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -61,7 +62,9 @@ func withFixture(t *testing.T, test func(*fixture)) {
 
 		manager := &appsv1.Deployment{ObjectMeta: inSystemNamespace(managerName)}
 		manager.Spec.Template.Spec.Containers = []corev1.Container{{Name: "manager", Image: testImage}}
-		f.hubAPI.add(manager)
+		services := &networkingv1.ServiceCIDR{ObjectMeta: named("", "kubernetes")}
+		services.Spec.CIDRs = []string{"10.96.0.0/12"}
+		f.hubAPI.add(manager, services)
 
 		test(f)
 	})

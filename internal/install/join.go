@@ -48,16 +48,26 @@ type JoinOptions struct {
 	// DefaultController makes the agent serve Services without a class. If it is nil, an installed agent
 	// keeps its setting, and a new one serves them unless the cluster has another load balancer.
 	DefaultController *bool
+	// Automatic is nil if an administrator runs the join.
+	Automatic *AutomaticJoin
 
 	// connectors is true if the cluster must run connectors.
 	connectors bool
+}
+
+// AutomaticJoin limits a join whose result nobody reviews.
+type AutomaticJoin struct {
+	// Networks contains all target ranges that the cluster can get.
+	Networks []netip.Prefix
 }
 
 // Joined describes a joined cluster.
 type Joined struct {
 	Tenant      string   `json:"tenant"`
 	TargetCIDRs []string `json:"targetCIDRs"`
-	Image       string   `json:"image"`
+	// Withheld says which ranges of the cluster's Nodes the Tenant did not get, and why.
+	Withheld string `json:"withheld,omitempty"`
+	Image    string `json:"image"`
 	// PreviousImage is empty if the cluster had no agent.
 	PreviousImage string `json:"previousImage,omitempty"`
 	// DefaultController is true if the agent serves Services without a class.
@@ -69,7 +79,8 @@ type Joined struct {
 }
 
 // Join creates a Tenant for a cluster, and installs or upgrades its agent. It does not wait for the
-// agent. A new Tenant without target CIDRs or a tunnel gets the subnets of the cluster's nodes.
+// agent. A new Tenant without target CIDRs or a tunnel gets those subnets of the cluster's nodes that
+// rangeRules allows.
 func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
 	hub, err := h.withAgentConnection(ctx, cluster)
 	if err != nil {
@@ -108,17 +119,13 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		}
 	}
 	hadConnectors := installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, tunnelFlag)
-	if o.Tunnel == nil && existing == nil {
+	if o.Tunnel == nil && existing == nil && o.Automatic == nil {
 		o.Tunnel = &hadConnectors
 	}
-	if o.needsCIDRs(existing) {
-		if existing != nil {
-			o.TargetType = cmp.Or(o.TargetType, existing.Spec.TargetType)
-		}
-		o.TargetCIDRs, err = cluster.proposeCIDRs(ctx, o.TargetType)
-		if err != nil {
-			return nil, err
-		}
+	o.allowHubNodes = existing == nil && h.isOwnCluster(cluster)
+	withheld, err := h.chooseCIDRs(ctx, cluster, &o, existing)
+	if err != nil {
+		return nil, err
 	}
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
@@ -135,8 +142,6 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		}
 		o.DefaultController = &isDefault
 	}
-	// Automatic joins leave h.UID empty, so a cluster cannot get the hub's Nodes by reporting the hub's UID.
-	o.allowHubNodes = h.UID != "" && cluster.UID == h.UID
 
 	t, err := h.ensureTenant(ctx, o.TenantOptions)
 	if err != nil {
@@ -167,11 +172,52 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 
 	joined := &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image, DefaultController: *o.DefaultController}
 	joined.Tunnel = t.Spec.Tunnel && o.connectors
+	joined.Withheld = withheld
 	joined.hasConnectors = o.connectors
 	if installed != nil {
 		joined.PreviousImage = installed.Spec.Template.Spec.Containers[0].Image
 	}
 	return joined, nil
+}
+
+// isOwnCluster reports whether cluster is the hub. The UID alone proves nothing, because every agent can
+// read it, and an API server can report any. Automatic joins leave h.UID empty.
+func (h *Hub) isOwnCluster(cluster *Cluster) bool {
+	if h.UID == "" || cluster.UID != h.UID {
+		return false
+	}
+	if cluster.Config.Host != h.Config.Host {
+		h.progress("Warning: the cluster at %s reports the hub's UID; if it is the hub, set the Tenant's spec.allowHubNodes",
+			cluster.Config.Host)
+		return false
+	}
+	return true
+}
+
+// chooseCIDRs sets o.TargetCIDRs if the Tenant needs them. It returns the value for Joined.Withheld.
+func (h *Hub) chooseCIDRs(ctx context.Context, cluster *Cluster, o *JoinOptions, existing *v1alpha1.Tenant) (string, error) {
+	if !o.needsCIDRs(existing) {
+		return "", nil
+	}
+	if existing != nil {
+		o.TargetType = cmp.Or(o.TargetType, existing.Spec.TargetType)
+	}
+
+	rules, err := h.readRangeRules(ctx, *o)
+	if err != nil {
+		return "", err
+	}
+	proposed, err := cluster.proposeCIDRs(ctx, o.TargetType, rules)
+	if err != nil {
+		return "", err
+	}
+
+	o.TargetCIDRs = sets.List(proposed.granted)
+	withheld := proposed.describeWithheld()
+	if withheld != "" {
+		h.progress("Warning: the Tenant does not get all ranges of the cluster's Nodes: %s. To grant one, set --target-cidr", withheld)
+	}
+	return withheld, nil
 }
 
 func (h *Hub) managerImage(ctx context.Context) (string, error) {
@@ -225,68 +271,6 @@ func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
 		return nil, fmt.Errorf("the agent's Deployment in the cluster at %s has no containers", c.Config.Host)
 	}
 	return d, nil
-}
-
-// maxProposedCIDRs bounds the memory for an endless list of Nodes. A Tenant accepts fewer.
-const maxProposedCIDRs = 1000
-
-// proposeCIDRs returns the /24 and /64 subnets of the nodes. For Pod targets, it adds the /16 and
-// /56 networks around the nodes' Pod CIDRs. The margins leave room for more nodes.
-func (c *Cluster) proposeCIDRs(ctx context.Context, targets v1alpha1.TargetType) ([]string, error) {
-	cidrs := sets.New[string]()
-	err := eachItem(ctx, c, &corev1.NodeList{}, func(node *corev1.Node) error {
-		if len(cidrs) > maxProposedCIDRs {
-			return errors.New("they are in too many subnets; set --target-cidr")
-		}
-		for _, address := range nodeAddresses(node) {
-			cidrs.Insert(networkAround(address, 24, 64))
-		}
-
-		if targets != v1alpha1.TargetTypePod {
-			return nil
-		}
-		if len(node.Spec.PodCIDRs) == 0 {
-			return fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", node.Name)
-		}
-		for _, text := range node.Spec.PodCIDRs {
-			if pods, err := netip.ParsePrefix(text); err == nil {
-				cidrs.Insert(networkAround(pods.Addr(), min(16, pods.Bits()), min(56, pods.Bits())))
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
-	}
-
-	if len(cidrs) == 0 {
-		return nil, errors.New("the cluster has no Node with an IP address; wait for one, or set --target-cidr")
-	}
-	return sets.List(cidrs), nil
-}
-
-// nodeAddresses returns a Node's internal addresses, or its external ones if it has none.
-func nodeAddresses(node *corev1.Node) []netip.Addr {
-	byType := map[corev1.NodeAddressType][]netip.Addr{}
-	for _, a := range node.Status.Addresses {
-		if address, err := netip.ParseAddr(a.Address); err == nil {
-			byType[a.Type] = append(byType[a.Type], address)
-		}
-	}
-
-	if internal := byType[corev1.NodeInternalIP]; len(internal) > 0 {
-		return internal
-	}
-	return byType[corev1.NodeExternalIP]
-}
-
-// networkAround returns the CIDR that contains address and has the prefix length for its IP family.
-func networkAround(address netip.Addr, ipv4Bits, ipv6Bits int) string {
-	bits := ipv6Bits
-	if address.Is4() {
-		bits = ipv4Bits
-	}
-	return netip.PrefixFrom(address, bits).Masked().String()
 }
 
 // installAgent applies the agent's permissions, its Service, its join token and its Deployment.

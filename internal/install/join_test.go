@@ -241,9 +241,8 @@ func TestProposedCIDRsCoverNodesAndPods(t *testing.T) {
 				f.addNode("dual-stack", []string{"10.244.2.0/24", "fd00:2:0:1::/64"}, internalIP("10.1.2.4"), internalIP("fd00:1::4"))
 				f.addNode("external", []string{"172.16.0.0/12"}, externalIP("198.51.100.7"))
 
-				cidrs, err := f.cluster.proposeCIDRs(f.ctx, targets)
-				f.must(err)
-				if got := strings.Join(cidrs, " "); got != want {
+				joined := f.join(JoinOptions{TenantOptions: TenantOptions{Name: "prod", TargetType: targets}})
+				if got := strings.Join(joined.TargetCIDRs, " "); got != want {
 					f.Errorf("got %s, want %s", got, want)
 				}
 			})

@@ -124,11 +124,18 @@ func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 	if err := h.Create(ctx, t); err != nil {
 		return nil, err
 	}
+
+	var grants []string
 	if t.Spec.Tunnel {
-		h.progress("Created Tenant %s with a tunnel", o.Name)
-		return t, nil
+		grants = append(grants, "a tunnel")
 	}
-	h.progress("Created Tenant %s with the target CIDRs %s", o.Name, strings.Join(o.TargetCIDRs, ", "))
+	if len(o.TargetCIDRs) > 0 {
+		grants = append(grants, "the target CIDRs "+strings.Join(o.TargetCIDRs, ", "))
+	}
+	if t.Spec.AllowHubNodes {
+		grants = append(grants, "the hub's Nodes")
+	}
+	h.progress("Created Tenant %s with %s", o.Name, strings.Join(grants, " and "))
 	return t, nil
 }
 
@@ -159,8 +166,13 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	}
 	if t.Spec.Tunnel != old.Spec.Tunnel {
 		h.progress("Set spec.tunnel of Tenant %s to %t", o.Name, t.Spec.Tunnel)
-	} else if o.changes(old) {
-		h.progress("Updated Tenant %s, whose target CIDRs were %s", o.Name, strings.Join(old.Spec.TargetCIDRs, ", "))
+	}
+	if t.Spec.TargetType != old.Spec.TargetType {
+		h.progress("Set spec.targetType of Tenant %s to %s", o.Name, t.Spec.TargetType)
+	}
+	if !slices.Equal(t.Spec.TargetCIDRs, old.Spec.TargetCIDRs) {
+		h.progress("Set the target CIDRs of Tenant %s to %s; before, it had %s",
+			o.Name, strings.Join(t.Spec.TargetCIDRs, ", "), cmp.Or(strings.Join(old.Spec.TargetCIDRs, ", "), "none"))
 	}
 	return nil
 }

@@ -77,8 +77,8 @@ type Options struct {
 	Metrics    prometheus.Registerer
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
-	// AutoJoinServer is the hub's URL for the agents of labeled Clusters, or "" to ignore the label.
-	AutoJoinServer string
+	// AutoJoin says which labeled Clusters become Tenants. Setup sets its AllowLocal.
+	AutoJoin autojoin.Options
 	// DNSResolver is the host and port of the DNS server for DNSResolvable, or "" for the system's.
 	DNSResolver string
 	// TunnelAliasRange is the result of tunnel.ParseAliasRange.
@@ -140,7 +140,8 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 			return err
 		}
 	}
-	if err := autojoin.Setup(m, autojoin.Options{Server: o.AutoJoinServer, AllowLocal: o.AllowLocalControlPlanes}); err != nil {
+	o.AutoJoin.AllowLocal = o.AllowLocalControlPlanes
+	if err := autojoin.Setup(m, o.AutoJoin); err != nil {
 		return err
 	}
 	if err := proxyplacement.Setup(m, o.ProxyPlacement); err != nil {

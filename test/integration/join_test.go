@@ -23,26 +23,49 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// TestJoin uses one API server as the hub and as the cluster that joins it.
-func TestJoin(t *testing.T) {
-	t.Parallel()
+// newJoiningHub returns a hub whose manager joins the labeled Clusters in the namespace "fleet".
+func newJoiningHub(t *testing.T, networks ...string) *hub {
 	h := newHub(t)
 	h.name = "fleet"
 	h.InstallClusterAPIKinds(t, "Cluster")
 	h.Install(t, rbac.InstallClusterAPI, rbac.InstallAutoJoin)
 	h.GrantKubeconfigAccess(t)
-	cfg, server := h.ConfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"), h.RESTConfig().Host
+	h.Ensure(t, kubetest.Namespace(h.name), kubetest.Parse(t, `{apiVersion: apps/v1, kind: Deployment,
+		metadata: {name: fairlead-manager, namespace: fairlead-system}, spec: {replicas: 0, selector: {matchLabels: {a: b}},
+		template: {metadata: {labels: {a: b}}, spec: {containers: [{name: manager, image: "fairlead:7"}]}}}}`))
+
+	cfg := h.ConfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager")
 	kubetest.Run(t, "manager", func(ctx context.Context) error {
 		return app.RunManagerWith(ctx, cfg, app.ManagerOptions{
-			Logger: slog.New(slog.DiscardHandler), AutoJoinServer: server, AllowLocalControlPlanes: true, Intervals: manager.Intervals{Poll: 200 * time.Millisecond},
+			Logger:                  slog.New(slog.DiscardHandler),
+			AutoJoinServer:          h.RESTConfig().Host,
+			AutoJoinNamespaces:      []string{h.name},
+			AutoJoinNetworks:        networks,
+			AllowLocalControlPlanes: true,
+			Intervals:               manager.Intervals{Poll: 200 * time.Millisecond},
 		})
 	})
-	admin, err := os.ReadFile(h.Kubeconfig())
-	kubetest.Must(t, err)
-	h.Ensure(t, kubetest.Namespace("fleet"), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "fleet", Name: "prod-kubeconfig"}, Data: map[string][]byte{"value": admin}},
-		kubetest.Parse(t, `{apiVersion: v1, kind: Node, metadata: {name: a}, status: {addresses: [{type: InternalIP, address: 10.1.2.3}, {type: ExternalIP, address: 192.0.2.1}]}}`),
-		kubetest.Parse(t, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: fairlead-manager, namespace: fairlead-system},
-			spec: {replicas: 0, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: manager, image: "fairlead:7"}]}}}}`))
+	return h
+}
+
+// addKubeconfig creates the Secret through which the manager reaches a Cluster.
+func (h *hub) addKubeconfig(namespace, cluster string, workload *kubetest.Cluster) {
+	admin, err := os.ReadFile(workload.Kubeconfig())
+	kubetest.Must(h.t, err)
+	h.Create(h.t, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: cluster + "-kubeconfig"},
+		Data:       map[string][]byte{"value": admin},
+	})
+}
+
+// TestJoin uses one API server as the hub and as the cluster that joins it.
+func TestJoin(t *testing.T) {
+	t.Parallel()
+	h := newJoiningHub(t, "10.1.0.0/16")
+	server := h.RESTConfig().Host
+	h.Create(t, kubetest.Parse(t, `{apiVersion: v1, kind: Node, metadata: {name: a},
+		status: {addresses: [{type: InternalIP, address: 10.1.2.3}, {type: ExternalIP, address: 192.0.2.1}]}}`))
+	h.addKubeconfig(h.name, "prod", h.Cluster)
 
 	cluster := h.newCluster("prod", nil)
 	cluster.SetLabels(map[string]string{v1alpha1.LabelJoin: "true", v1alpha1.LabelJoinIngress: "true"})

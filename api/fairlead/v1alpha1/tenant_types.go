@@ -153,7 +153,7 @@ type TenantSpec struct {
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
 	// allowHubNodes lets the Tenant use the hub's Nodes within spec.targetCIDRs as targets, even if
-	// another Tenant has their subnet. Set it only on the Tenant of the hub's own cluster.
+	// another Tenant has their subnet, and the hub's Pods. Set it only on the Tenant of the hub's own cluster.
 	// +optional
 	AllowHubNodes bool `json:"allowHubNodes,omitempty"`
 	// shareTargets lets the Tenant use the same target addresses as other Tenants that set this
@@ -288,10 +288,10 @@ type TenantStatus struct {
 	AgentVersion string `json:"agentVersion,omitempty"`
 	// +optional
 	Usage *TenantUsage `json:"usage,omitempty"`
-	// excludedTargetCIDRs lists the hub's Service networks and Nodes, and the ranges of other Tenants,
+	// excludedTargetCIDRs lists the hub's Service networks, Nodes and Pod CIDRs, and the ranges of other Tenants,
 	// that lie inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
 	// +optional
-	// +kubebuilder:validation:MaxItems=16384
+	// +kubebuilder:validation:MaxItems=32768
 	// +kubebuilder:validation:items:MaxLength=49
 	// +listType=atomic
 	ExcludedTargetCIDRs []string `json:"excludedTargetCIDRs,omitempty"`

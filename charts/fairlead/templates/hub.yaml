@@ -3,6 +3,8 @@
 {{- with .Values.autoJoin.server -}}
 {{- $permissions = concat $permissions (list "cluster-api" "auto-join") | uniq -}}
 {{- $args = list (print "--auto-join-server=" .) -}}
+{{- with $.Values.autoJoin.namespaces }}{{ $args = append $args (print "--auto-join-namespaces=" (join "," .)) }}{{ end -}}
+{{- with $.Values.autoJoin.networks }}{{ $args = append $args (print "--auto-join-networks=" (join "," .)) }}{{ end -}}
 {{- end -}}
 {{- if (.Values.externalLoadBalancer).enabled -}}
 {{- $permissions = append $permissions "external-load-balancer" | uniq -}}

@@ -1,5 +1,5 @@
 # Additional manager permissions for --auto-join-server. Also bind the ClusterRole
-# fairlead-kubeconfig-reader of ../cluster-api in each namespace whose Clusters can join.
+# fairlead-kubeconfig-reader of ../cluster-api in each namespace of --auto-join-namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

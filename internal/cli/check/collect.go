@@ -92,10 +92,11 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress fu
 
 // readComponents sets f.Objects only if all of its requests succeed.
 func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
-	var versionsErr, optInsErr, envoyErr error
+	var versionsErr, optInsErr, networksErr, envoyErr error
 	var others sync.WaitGroup
 	others.Go(func() { f.Server.ResourceVersions, versionsErr = sampleResourceVersions(ctx, h) })
 	others.Go(func() { f.OptIns, optInsErr = collectOptIns(ctx, h.Client) })
+	others.Go(func() { f.HubNetworks, networksErr = readHubNetworks(ctx, h.Client) })
 	others.Go(func() { envoyErr = f.readEnvoy(ctx, h.Client) })
 
 	objects, err := h.ReadAll(ctx)
@@ -103,7 +104,7 @@ func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
 		f.AgentLeases, err = agentLeases(ctx, h)
 	}
 	others.Wait()
-	if err := cmp.Or(err, versionsErr, optInsErr, envoyErr); err != nil {
+	if err := cmp.Or(err, versionsErr, optInsErr, networksErr, envoyErr); err != nil {
 		return err
 	}
 	f.Objects = objects

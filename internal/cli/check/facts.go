@@ -5,6 +5,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
 // Facts is the cluster state that Diagnose evaluates.
@@ -19,6 +20,8 @@ type Facts struct {
 	AgentLeases map[string]AgentLease
 	// OptIns lists the opt-ins that are not part of Fairlead's own objects.
 	OptIns []OptIn
+	// HubNetworks is empty if reading Nodes or the Service network is forbidden.
+	HubNetworks tenancy.HubNetworks
 	// EnvoyMemory is the memory limit of the hub's Envoy DaemonSet in bytes, or 0 if it is unknown.
 	EnvoyMemory int64
 	// EnvoyUpdating is true while that DaemonSet has Pods left to replace.

@@ -23,9 +23,6 @@ import (
 )
 
 const (
-	// A range with at most this prefix length is broader than a cluster needs.
-	broadIPv4Bits = 8
-	broadIPv6Bits = 32
 	// unlimitedQuota is the value from which a quota no longer protects the hub.
 	unlimitedQuota = 1_000_000
 	// localNamespace belongs to the Tenant that the chart creates for the hub itself. The chart cannot
@@ -87,6 +84,15 @@ func collectOptIns(ctx context.Context, hub client.Reader) (all []OptIn, err err
 	return all, err
 }
 
+// readHubNetworks returns no networks to a user who cannot read them.
+func readHubNetworks(ctx context.Context, hub client.Client) (tenancy.HubNetworks, error) {
+	networks, err := install.ReadHubNetworks(ctx, hub)
+	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) {
+		return networks, nil
+	}
+	return networks, err
+}
+
 // sharedReleaseNamespace reports the RoleBindings that give others access to the namespace of the Helm release.
 // namespace is empty if Helm has not installed Fairlead. It ignores the bindings of Fairlead and of the platform.
 func sharedReleaseNamespace(ctx context.Context, hub client.Reader, namespace string) ([]OptIn, error) {
@@ -137,6 +143,7 @@ func (r *Report) checkSecurity(f *Facts) {
 	}
 	for _, t := range tenants {
 		r.checkTargetRanges(t, owners)
+		r.checkRangeConflicts(t, tenants, f.HubNetworks)
 		r.checkTenantOptIns(t)
 		r.checkQuota(t)
 		r.checkHostnameConflict(t)
@@ -160,12 +167,11 @@ func (r *Report) warnLoosened(object, message, fix string) {
 	r.add(Result{Area: areaSecurity, Object: object, State: output.Warning, Message: message, Fix: fix})
 }
 
-// checkTargetRanges reports ranges that are very broad, or that another Tenant has too. Other overlaps
-// are harmless, because the narrower range wins.
+// checkTargetRanges reports ranges that are very broad, or that another Tenant has too.
 func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][]*v1alpha1.Tenant) {
 	var broad, common []string
 	for _, p := range tenancy.TargetRanges(t) {
-		if isBroad(p) && t.NamespaceName() != localNamespace {
+		if tenancy.IsBroad(p) && t.NamespaceName() != localNamespace {
 			broad = append(broad, p.String())
 		}
 		for _, other := range owners[p] {
@@ -187,11 +193,24 @@ func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][
 	}
 }
 
-func isBroad(p netip.Prefix) bool {
-	if p.Addr().Is4() {
-		return p.Bits() <= broadIPv4Bits
+// checkRangeConflicts reports the ranges that give a Tenant protected addresses.
+func (r *Report) checkRangeConflicts(t *v1alpha1.Tenant, tenants []*v1alpha1.Tenant, hub tenancy.HubNetworks) {
+	var conflicts []string
+	for _, p := range tenancy.TargetRanges(t) {
+		others := tenants
+		if p.IsSingleIP() {
+			others = nil // That is how an administrator divides a shared subnet.
+		}
+		if conflict := tenancy.RangeConflict(t, p, others, hub); conflict != "" {
+			conflicts = append(conflicts, fmt.Sprintf("%s %s", p, conflict))
+		}
 	}
-	return p.Bits() <= broadIPv6Bits
+
+	if len(conflicts) > 0 {
+		r.warnLoosened("Tenant "+t.Name,
+			"spec.targetCIDRs lets the tenant publish protected addresses: "+diagnostic.List(conflicts, output.MaxListedNames),
+			"Unless the tenant must reach these addresses, remove the ranges from spec.targetCIDRs.")
+	}
 }
 
 func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {

@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,14 +18,19 @@ import (
 func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 	// A default installation with one joined cluster.
 	const defaults = `
-- {metadata: {name: local}, spec: {namespace: fairlead-local, targetCIDRs: [0.0.0.0/0, "::/0"]}}
+- {metadata: {name: local}, spec: {namespace: fairlead-local, allowHubNodes: true, targetCIDRs: [0.0.0.0/0, "::/0"]}}
 - {metadata: {name: eu}, spec: {targetCIDRs: [10.1.0.0/24], quota: {targets: 10000}}}
 - {metadata: {name: us}, spec: `
 
 	for spec, want := range map[string][]string{
 		"{targetCIDRs: [10.1.0.7/32]}":        nil,
 		"{targetCIDRs: [10.1.0.0/24]}":        {"10.1.0.0/24 with Tenant us", "10.1.0.0/24 with Tenant eu"},
-		"{targetCIDRs: [10.0.0.0/8]}":         {"very broad"},
+		"{targetCIDRs: [10.0.0.0/8]}":         {"inside the range 10.0.0.0/8 of Tenant us", "very broad"},
+		"{targetCIDRs: [10.1.0.128/25]}":      {"inside the range 10.1.0.0/24 of Tenant eu"},
+		"{targetCIDRs: [169.254.169.0/24]}":   {"cloud metadata"},
+		"{targetCIDRs: [127.0.0.1/32]}":       {"loopback"},
+		"{targetCIDRs: [10.96.0.0/24]}":       {"the hub's Service network"},
+		"{targetCIDRs: [10.244.0.0/16]}":      {"the hub's Pod network"},
 		"{mergeIngressNamespaces: true}":      {"spec.mergeIngressNamespaces"},
 		"{shareTargets: true}":                {"spec.shareTargets"},
 		"{externalEndpointNamespaces: [sql]}": {"their own Pods: sql"},
@@ -42,7 +48,11 @@ func TestCheckWarnsAboutLoosenedTenants(t *testing.T) {
 			}
 
 			r := &Report{}
-			r.checkSecurity(&Facts{Objects: &inspect.Objects{Tenants: tenants}})
+			hub := tenancy.HubNetworks{
+				Services: tenancy.ParseRanges([]string{"10.96.0.0/12"}),
+				Pods:     tenancy.ParseRanges([]string{"10.244.0.0/16"}),
+			}
+			r.checkSecurity(&Facts{Objects: &inspect.Objects{Tenants: tenants}, HubNetworks: hub})
 			if len(r.Checks) != len(want) {
 				t.Fatalf("got %+v, want warnings about %q", r.Checks, want)
 			}

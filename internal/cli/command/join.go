@@ -120,7 +120,7 @@ A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how 
 	}
 	o.add(c)
 	o.addServer(c)
-	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes)")
+	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes, unless they are protected)")
 	c.Flags().StringVar(&join.Image, "image", "", "the agent's image (default: the image of the hub's manager)")
 	c.Flags().BoolVar(&join.Ingress, "ingress", false, "also serve Ingresses, which lets the agent read the cluster's Secrets")
 	defaultController := c.Flags().Bool("default-controller", false,

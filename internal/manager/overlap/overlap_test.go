@@ -216,11 +216,11 @@ func TestOverlappingTenantsGiveSameResultsAsAll(t *testing.T) {
 				t.Errorf("seed %d: the hostnames of Tenant %s are affected, but it was not found", seed, tenant.Name)
 			}
 
-			excluded := tenancy.ExcludedTargetCIDRs(tenant, narrower, nil)
-			if want := tenancy.ExcludedTargetCIDRs(tenant, all, nil); !slices.Equal(excluded, want) {
+			excluded := tenancy.ExcludedTargetCIDRs(tenant, narrower, tenancy.HubNetworks{})
+			if want := tenancy.ExcludedTargetCIDRs(tenant, all, tenancy.HubNetworks{}); !slices.Equal(excluded, want) {
 				t.Errorf("seed %d: Tenant %s excludes %q, want %q", seed, tenant.Name, excluded, want)
 			}
-			if !slices.Equal(excluded, tenancy.ExcludedTargetCIDRs(tenant, others, nil)) && !contains(slices.Collect(broader), tenant) {
+			if !slices.Equal(excluded, tenancy.ExcludedTargetCIDRs(tenant, others, tenancy.HubNetworks{})) && !contains(slices.Collect(broader), tenant) {
 				t.Errorf("seed %d: the targets of Tenant %s are affected, but it was not found", seed, tenant.Name)
 			}
 		}

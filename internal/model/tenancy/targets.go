@@ -10,8 +10,11 @@ import (
 )
 
 // TargetRanges returns the valid entries of a Tenant's spec.targetCIDRs.
-func TargetRanges(t *v1alpha1.Tenant) (ranges []netip.Prefix) {
-	for _, text := range t.Spec.TargetCIDRs {
+func TargetRanges(t *v1alpha1.Tenant) []netip.Prefix { return ParseRanges(t.Spec.TargetCIDRs) }
+
+// ParseRanges returns the valid CIDRs in a list.
+func ParseRanges(cidrs []string) (ranges []netip.Prefix) {
+	for _, text := range cidrs {
 		if p, err := netip.ParsePrefix(text); err == nil {
 			ranges = append(ranges, p.Masked())
 		}
@@ -22,10 +25,13 @@ func TargetRanges(t *v1alpha1.Tenant) (ranges []netip.Prefix) {
 // ShareTargets reports whether two Tenants may use the same target addresses.
 func ShareTargets(a, b *v1alpha1.Tenant) bool { return a.Spec.ShareTargets && b.Spec.ShareTargets }
 
-// ExcludedTargetCIDRs returns the hub's Service networks and the ranges of other Tenants that lie
+// ExcludedTargetCIDRs returns the hub's networks and the ranges of other Tenants that lie
 // inside a broader range of t, sorted. See ApplyHubNodes for the rest of status.excludedTargetCIDRs.
-func ExcludedTargetCIDRs(t *v1alpha1.Tenant, tenants iter.Seq[*v1alpha1.Tenant], serviceNetworks []netip.Prefix) []string {
-	foreign := slices.Clone(serviceNetworks)
+func ExcludedTargetCIDRs(t *v1alpha1.Tenant, tenants iter.Seq[*v1alpha1.Tenant], hub HubNetworks) []string {
+	foreign := slices.Clone(hub.Services)
+	if !t.Spec.AllowHubNodes {
+		foreign = append(foreign, hub.Pods...)
+	}
 	for other := range tenants {
 		if other.Name != t.Name && other.InEffect() && !ShareTargets(t, other) {
 			foreign = append(foreign, TargetRanges(other)...)

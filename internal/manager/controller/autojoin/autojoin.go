@@ -4,6 +4,8 @@ package autojoin
 import (
 	"context"
 	"fmt"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +38,11 @@ const (
 type Options struct {
 	// Server is the URL at which agents reach the hub. If it is empty, the controller does not run.
 	Server string
+	// Namespaces lists those whose Clusters can join. The permission to read their kubeconfigs is not
+	// enough, because the administrator of any namespace can grant that.
+	Namespaces []string
+	// Networks contains all target ranges that Clusters can get. Without it, they need a tunnel.
+	Networks []netip.Prefix
 	// AllowLocal lets kubeconfigs use loopback and link-local addresses.
 	AllowLocal bool
 }
@@ -234,7 +241,12 @@ func (r *reconciler) needsInstall(agent installation, tenant *v1alpha1.Tenant) b
 }
 
 // join connects to a Cluster with its kubeconfig Secret, creates its Tenant and installs its agent.
-func (r *reconciler) join(ctx context.Context, cluster client.Object, agent installation) error {
+func (r *reconciler) join(ctx context.Context, cluster *unstructured.Unstructured, agent installation) error {
+	if !slices.Contains(r.Namespaces, cluster.GetNamespace()) {
+		return fmt.Errorf("its namespace is not allowed; ask the hub administrator to add %s to the manager's --auto-join-namespaces",
+			cluster.GetNamespace())
+	}
+
 	secret := &corev1.Secret{}
 	key := client.ObjectKey{Namespace: cluster.GetNamespace(), Name: cluster.GetName() + "-kubeconfig"}
 	if err := r.reader.Get(ctx, key, secret); err != nil {
@@ -253,15 +265,24 @@ func (r *reconciler) join(ctx context.Context, cluster client.Object, agent inst
 	if agent.tunnel == "true" || agent.tunnel == "false" {
 		tunnel = new(agent.tunnel == "true")
 	}
-	_, err = r.hub.Join(ctx, workload, install.JoinOptions{
+	joined, err := r.hub.Join(ctx, workload, install.JoinOptions{
 		TenantOptions: install.TenantOptions{
 			Name:        agent.tenant,
 			Tunnel:      tunnel,
 			Annotations: map[string]string{v1alpha1.AnnotationOrigin: originOf(cluster)},
 		},
-		Ingress: agent.ingress,
+		Ingress:   agent.ingress,
+		Automatic: &install.AutomaticJoin{Networks: r.Networks},
 	})
-	return err
+	if err != nil {
+		return err
+	}
+
+	if joined.Withheld != "" {
+		r.events.Event(cluster, corev1.EventTypeWarning, "RangesWithheld", "The Tenant did not get all ranges of the cluster's Nodes: "+
+			joined.Withheld+". If it needs one, ask the hub administrator to add it to the Tenant's spec.targetCIDRs")
+	}
+	return nil
 }
 
 // uncached reads from the API server, because the manager's cache lacks the kinds that a join reads.
@@ -272,4 +293,8 @@ type uncached struct {
 
 func (u uncached) Get(ctx context.Context, key client.ObjectKey, o client.Object, options ...client.GetOption) error {
 	return u.reader.Get(ctx, key, o, options...)
+}
+
+func (u uncached) List(ctx context.Context, list client.ObjectList, options ...client.ListOption) error {
+	return u.reader.List(ctx, list, options...)
 }

@@ -60,11 +60,12 @@ func newFixture(t *testing.T) *fixture {
 
 	f := &fixture{t: t, client: fake.NewClientBuilder().WithScheme(scheme).Build()}
 	f.reconciler = &reconciler{
-		cache:  f.client,
-		reader: f.client,
-		mapper: mapper,
-		hub:    f,
-		events: f,
+		Options: Options{Namespaces: []string{"default"}},
+		cache:   f.client,
+		reader:  f.client,
+		mapper:  mapper,
+		hub:     f,
+		events:  f,
 		connect: func(_ context.Context, cfg *rest.Config) (*install.Cluster, error) {
 			return &install.Cluster{Config: cfg}, nil
 		},
@@ -254,6 +255,10 @@ func TestFailedJoinIsReportedAndRetried(t *testing.T) {
 				f.delete(f.cluster)
 			},
 			wantEvent: "in use by another Tenant",
+		},
+		"the namespace is not listed, although the manager can read its kubeconfig": {
+			change:    func(f *fixture) { f.reconciler.Namespaces = []string{"clusters"} },
+			wantEvent: "--auto-join-namespaces",
 		},
 		"the kubeconfig is missing": {
 			change:    func(f *fixture) { f.delete(f.secret) },

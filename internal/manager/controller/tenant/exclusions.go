@@ -32,9 +32,10 @@ const (
 	apiServerRetention = time.Hour
 )
 
-// hubNetwork holds the sorted addresses of the hub that Tenants must not reach.
+// hubNetwork holds the addresses of the hub that Tenants must not reach.
 type hubNetwork struct {
 	services   []netip.Prefix
+	pods       []netip.Prefix
 	apiServers []netip.Addr
 	nodes      []netip.Addr
 }
@@ -112,6 +113,7 @@ func (e *exclusionTracker) refresh(ctx context.Context) error {
 	found.apiServers = slices.SortedFunc(maps.Keys(e.lastSeen), netip.Addr.Compare)
 	if e.hub != nil && slices.Equal(e.hub.services, found.services) && slices.Equal(e.hub.apiServers, found.apiServers) {
 		e.enqueueForNodes(tenants, e.hub.nodes, found.nodes)
+		e.enqueueForPods(tenants, e.hub.pods, found.pods)
 		e.hub = &found
 		return nil
 	}
@@ -134,6 +136,22 @@ func (e *exclusionTracker) enqueueForNodes(tenants []v1alpha1.Tenant, before, af
 	containsChanged := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Contains) }
 	for i := range tenants {
 		if slices.ContainsFunc(tenancy.TargetRanges(&tenants[i]), containsChanged) {
+			e.queue.Add("", tenants[i].Name)
+		}
+	}
+}
+
+// enqueueForPods enqueues the Tenants whose ranges overlap an added or removed Pod CIDR.
+func (e *exclusionTracker) enqueueForPods(tenants []v1alpha1.Tenant, before, after []netip.Prefix) {
+	changed := sets.New(before...).SymmetricDifference(sets.New(after...)).UnsortedList()
+	if len(changed) == 0 {
+		return
+	}
+
+	overlapsChanged := func(p netip.Prefix) bool { return slices.ContainsFunc(changed, p.Overlaps) }
+	for i := range tenants {
+		if slices.ContainsFunc(tenancy.TargetRanges(&tenants[i]), overlapsChanged) {
+			delete(e.excluded, tenants[i].UID)
 			e.queue.Add("", tenants[i].Name)
 		}
 	}
@@ -187,28 +205,29 @@ func (e *exclusionTracker) readHubNetwork(ctx context.Context) (hubNetwork, erro
 		}
 	}
 
-	hub.nodes, err = readNodeAddresses(ctx, e.Reader)
-	return hub, err
+	nodes := &corev1.NodeList{}
+	if err := e.Reader.List(ctx, nodes); err != nil {
+		return hub, fmt.Errorf("listing the hub's Nodes: %w", err)
+	}
+	hub.nodes = nodeAddresses(nodes.Items)
+	for i := range nodes.Items {
+		hub.pods = append(hub.pods, tenancy.ParseRanges(nodes.Items[i].Spec.PodCIDRs)...)
+	}
+	return hub, nil
 }
 
-// readNodeAddresses returns the sorted IP addresses of the hub's Nodes. It omits loopback addresses,
+// nodeAddresses returns the sorted IP addresses of the hub's Nodes. It omits loopback addresses,
 // which identify no host and have their own rule.
-func readNodeAddresses(ctx context.Context, api client.Reader) ([]netip.Addr, error) {
-	nodes := &corev1.NodeList{}
-	if err := api.List(ctx, nodes); err != nil {
-		return nil, fmt.Errorf("listing the hub's Nodes: %w", err)
-	}
-
-	var addresses []netip.Addr
-	for i := range nodes.Items {
-		for _, address := range nodes.Items[i].Status.Addresses {
+func nodeAddresses(nodes []corev1.Node) (addresses []netip.Addr) {
+	for i := range nodes {
+		for _, address := range nodes[i].Status.Addresses {
 			if a, err := netip.ParseAddr(address.Address); err == nil && !a.IsLoopback() {
 				addresses = append(addresses, a)
 			}
 		}
 	}
 	slices.SortFunc(addresses, netip.Addr.Compare)
-	return slices.Compact(addresses), nil
+	return slices.Compact(addresses)
 }
 
 func (e *exclusionTracker) listTenants(ctx context.Context) ([]v1alpha1.Tenant, error) {
@@ -258,7 +277,8 @@ func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) er
 		if err != nil {
 			return err
 		}
-		excluded = excludedRanges{t.Generation, tenancy.ExcludedTargetCIDRs(t, narrower, e.hub.services)}
+		hub := tenancy.HubNetworks{Services: e.hub.services, Pods: e.hub.pods}
+		excluded = excludedRanges{t.Generation, tenancy.ExcludedTargetCIDRs(t, narrower, hub)}
 		e.excluded[t.UID] = excluded
 	}
 	t.Status.ExcludedTargetCIDRs = slices.Clone(excluded.cidrs)

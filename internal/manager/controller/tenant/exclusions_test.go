@@ -147,6 +147,14 @@ func TestHubNodesBelongToHubTenant(t *testing.T) {
 	must(tracker.refresh(t.Context()))
 	expect(local, "10.1.0.0/24", "10.1.0.3")
 	expect(shop, "10.1.0.3/32", "")
+
+	// A Node's Pods belong to the hub too.
+	withPods := nodeAt("10.9.0.1")
+	withPods.Spec.PodCIDRs = []string{"10.1.0.128/25"}
+	must(api.Create(t.Context(), withPods))
+	must(tracker.refresh(t.Context()))
+	expect(local, "10.1.0.0/24", "10.1.0.3 10.9.0.1")
+	expect(shop, "10.1.0.128/25 10.1.0.3/32", "")
 }
 
 func TestUncountedResourceQuotaKeepsChanging(t *testing.T) {
