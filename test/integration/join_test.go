@@ -91,6 +91,8 @@ func TestJoin(t *testing.T) {
 		t.Error("the agent can request tokens for another ServiceAccount")
 	}
 
+	h.checkManagerTokens("fleet-prod")
+
 	self, err := install.Connect(t.Context(), h.RESTConfig())
 	kubetest.Must(t, err)
 	hub := &install.Hub{Cluster: self, Server: server, Progress: func(string) {}}
@@ -119,4 +121,31 @@ func TestJoin(t *testing.T) {
 	})
 	h.Delete(t, cluster)
 	h.WaitDeleted(t, tenant)
+}
+
+// checkManagerTokens checks that the manager gets only short tokens, and only for the Tenant that it has joined.
+func (h *hub) checkManagerTokens(joined string) {
+	manual := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "manual"}}
+	h.Create(h.t, manual)
+	kubetest.Wait(h.t, h.API, manual, "Ready", func(t *v1alpha1.Tenant) error { return checkCondition(t.Status.Conditions, "Ready=True") })
+	// The manager could do this itself.
+	kubetest.Update(h.t, h.API, manual, func(t *v1alpha1.Tenant) {
+		t.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Cluster/fleet/manual"}
+	})
+
+	cfg := h.ConfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
+	for _, c := range []struct {
+		namespace string
+		lifetime  time.Duration
+		denial    string
+	}{
+		{joined, 2 * time.Hour, "at most one hour"},
+		{v1alpha1.SystemNamespace, time.Hour, "only for automatically joined Tenants"},
+		{manual.Name, time.Hour, "only for automatically joined Tenants"},
+	} {
+		_, err := credential.Request(h.t.Context(), cfg, c.namespace, v1alpha1.AgentServiceAccount, c.lifetime)
+		if err == nil || !strings.Contains(err.Error(), c.denial) {
+			h.t.Errorf("%+v: got error %v", c, err)
+		}
+	}
 }

@@ -8,6 +8,7 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [tenants]
   verbs: [create, delete]
+# The policy fairlead-manager-tokens limits this to automatically joined Tenants.
 - apiGroups: [""]
   resources: [serviceaccounts/token]
   verbs: [create]

@@ -200,3 +200,49 @@ spec:
       matchExpressions:
       - {key: fairlead.dev/manager-field-policy, operator: NotIn, values: [disabled]}
   validationActions: [Deny]
+---
+# ../auto-join lets the manager request tokens for every ServiceAccount named fairlead-agent, including that
+# of the hub's own agent. The manager cannot annotate a namespace that already exists.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-manager-tokens
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      operations: [CREATE]
+      resources: [serviceaccounts/token]
+  matchConditions:
+  - name: by-the-manager
+    expression: >-
+      request.userInfo.username == 'system:serviceaccount:fairlead-system:fairlead-manager'
+  # These ServiceAccounts have no permissions, and their own policies.
+  - name: not-for-traffic
+    expression: >-
+      request.namespace != 'fairlead-system' || !(request.name in ['fairlead-manager-traffic', 'fairlead-agent-traffic'])
+  validations:
+  - expression: >-
+      request.name == 'fairlead-agent' && has(namespaceObject.metadata.annotations) &&
+      'fairlead.dev/origin' in namespaceObject.metadata.annotations &&
+      namespaceObject.metadata.annotations['fairlead.dev/origin'].startsWith('Cluster/')
+    message: >-
+      the manager can request tokens only for automatically joined Tenants: if this is one, copy its annotation
+      fairlead.dev/origin to its namespace
+    reason: Forbidden
+  # The API server can extend a token that is bound to a Pod to one year.
+  - expression: >-
+      object.spec.expirationSeconds <= 3600 && (!has(object.spec.boundObjectRef) || object.spec.boundObjectRef == null)
+    message: >-
+      the manager can request only unbound tokens for at most one hour
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-manager-tokens
+spec:
+  policyName: fairlead-manager-tokens
+  validationActions: [Deny]

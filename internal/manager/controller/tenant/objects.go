@@ -28,9 +28,12 @@ func ownedBy(t *v1alpha1.Tenant) []metav1.OwnerReference {
 }
 
 func namespaceOf(t *v1alpha1.Tenant) *corev1.Namespace {
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name: t.NamespaceName(), Labels: labelsOf(t), Annotations: map[string]string{annotationCreatedBy: "fairlead-manager"},
-	}}
+	annotations := map[string]string{annotationCreatedBy: "fairlead-manager"}
+	// The admission policy fairlead-manager-tokens cannot read the Tenant.
+	if origin := v1alpha1.OriginOf(t); origin.Kind == v1alpha1.OriginCluster {
+		annotations[v1alpha1.AnnotationOrigin] = origin.String()
+	}
+	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: t.NamespaceName(), Labels: labelsOf(t), Annotations: annotations}}
 }
 
 func serviceAccount(t *v1alpha1.Tenant) *corev1.ServiceAccount {
