@@ -42,6 +42,10 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{- $_ := set $object.metadata.annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- $_ = set $object.metadata.annotations "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
 {{ toYaml $object }}
+{{- else if eq $object.kind "IngressClass" }}
+{{- /* If Argo CD deleted it before the agent, the agent would stop serving its Ingresses. */}}
+{{- $_ := set $object.metadata "annotations" (merge (dict "argocd.argoproj.io/sync-options" "Delete=false") ($object.metadata.annotations | default dict)) }}
+{{ toYaml $object }}
 {{- else if eq $object.metadata.name "fairlead-agent-objects" }}
 {{- $prefix := "fairlead.dev" }}
 {{- range regexFindAll `--class-prefix[= ]\S+` (join " " $.root.Values.agent.extraArgs) -1 }}

@@ -49,7 +49,8 @@ ingress:
 
 envoy:
   # Run Envoy beside each proxy, for the Ingresses and Gateways of all tenants. A hub that serves only Services
-  # and control planes can turn it off.
+  # and control planes can turn it off. In an existing hub, first annotate the DaemonSet fairlead-envoy with
+  # fairlead.dev/allow-deletion=true.
   enabled: true
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   image: ""

@@ -135,7 +135,10 @@ func (a *fakeAPI) connect(host, uid string) *Cluster {
 		Patch: func(ctx context.Context, c client.WithWatch, o client.Object, patch client.Patch, _ ...client.PatchOption) error {
 			return a.record("patch", o, c.Patch(ctx, o, patch))
 		},
-		Delete: func(ctx context.Context, c client.WithWatch, o client.Object, _ ...client.DeleteOption) error {
+		Delete: func(ctx context.Context, c client.WithWatch, o client.Object, options ...client.DeleteOption) error {
+			if len((&client.DeleteOptions{}).ApplyOptions(options).DryRun) > 0 {
+				return nil
+			}
 			return a.record("delete", o, c.Delete(ctx, o))
 		},
 		List: func(ctx context.Context, c client.WithWatch, list client.ObjectList, options ...client.ListOption) error {

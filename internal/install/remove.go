@@ -23,7 +23,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
-	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -380,6 +379,10 @@ func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bo
 	}
 
 	if t != nil {
+		// Its status may be outdated. The finalizer still waits for a load balancer that is new.
+		if err := h.allowDeletion(ctx, t); err != nil {
+			return err
+		}
 		if err := h.removeTenant(ctx, t, refused); err != nil {
 			return err
 		}
@@ -545,6 +548,9 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := h.removeDeletionPolicy(ctx); err != nil {
+		return err
+	}
 	if err := h.removeChartLoadBalancer(ctx); err != nil {
 		return err
 	}
@@ -580,10 +586,7 @@ func (h *Hub) PrepareUninstall(ctx context.Context) error {
 	if err := h.deleteExternalLoadBalancers(ctx); err != nil {
 		return err
 	}
-	if err := h.removeProxies(ctx); err != nil {
-		return err
-	}
-	return h.releaseDeletionPolicy(ctx)
+	return h.removeProxies(ctx)
 }
 
 // waitForDNSRecords waits until there are no DNSRecords. The manager removes the finalizer of a
@@ -609,16 +612,31 @@ func (h *Hub) waitForDNSRecords(ctx context.Context) error {
 	})
 }
 
-// RemoveProxyPods deletes the proxies' DaemonSet and waits for its Pods. A proxy cleans up its node when its
-// DaemonSet is deleted, and needs its permissions until then.
+func proxyDaemonSet() *appsv1.DaemonSet {
+	return &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
+}
+
+// RemoveProxyPods deletes the proxies' DaemonSet and waits for its Pods. It also ends the deletion protection
+// of their namespace, which the chart deletes next.
 func (h *Hub) RemoveProxyPods(ctx context.Context) error {
-	daemonSet := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
-	return h.remove(ctx, h.Cluster, daemonSet, client.PropagationPolicy(metav1.DeletePropagationForeground))
+	if err := h.allowDeletion(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.ProxyPodNamespace}}); err != nil {
+		return err
+	}
+	if err := h.waitUntilDeletable(ctx, proxyDaemonSet()); err != nil {
+		return err
+	}
+	return h.removeProxyDaemonSet(ctx)
+}
+
+// removeProxyDaemonSet waits for the Pods, because a proxy cleans up its node when its DaemonSet is deleted,
+// and needs its permissions until then.
+func (h *Hub) removeProxyDaemonSet(ctx context.Context) error {
+	return h.remove(ctx, h.Cluster, proxyDaemonSet(), client.PropagationPolicy(metav1.DeletePropagationForeground))
 }
 
 // removeProxies deletes the proxies' DaemonSet and all Proxies.
 func (h *Hub) removeProxies(ctx context.Context) error {
-	if err := h.RemoveProxyPods(ctx); err != nil {
+	if err := h.removeProxyDaemonSet(ctx); err != nil {
 		return err
 	}
 
@@ -628,15 +646,4 @@ func (h *Hub) removeProxies(ctx context.Context) error {
 		}
 		return h.remove(ctx, h.Cluster, o)
 	})
-}
-
-// releaseDeletionPolicy removes the finalizers of the admission policy fairlead-deletion and of its
-// binding, so that they can be deleted.
-func (h *Hub) releaseDeletionPolicy(ctx context.Context) error {
-	name := metav1.ObjectMeta{Name: "fairlead-deletion"}
-	noFinalizers := client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))
-
-	policyErr := h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: name}, noFinalizers)
-	bindingErr := h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: name}, noFinalizers)
-	return errors.Join(client.IgnoreNotFound(policyErr), client.IgnoreNotFound(bindingErr))
 }

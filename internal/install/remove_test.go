@@ -267,6 +267,8 @@ func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
 		f.must(f.hub.PrepareUninstall(f.ctx))
 
 		want := []string{
+			"patch ValidatingAdmissionPolicy fairlead-deletion",
+			"delete ValidatingAdmissionPolicy fairlead-deletion",
 			"delete LoadBalancer ingress",
 			"delete Tenant prod",
 			"delete LoadBalancerClass default",
@@ -274,7 +276,6 @@ func TestPrepareUninstallDeletesProxiesAfterTenantsAndPools(t *testing.T) {
 			"delete DaemonSet fairlead-proxy",
 			"delete Proxy edge-1",
 			"delete Proxy edge-2",
-			"patch ValidatingAdmissionPolicy fairlead-deletion",
 		}
 		if diff := cmp.Diff(want, f.hubAPI.writes); diff != "" {
 			f.Errorf("writes (-want +got):\n%s", diff)

@@ -78,7 +78,7 @@ func TestIPAMPool(t *testing.T) {
 	h.Delete(t, first)
 	h.WaitDeleted(t, first)
 	h.stopManager()
-	h.Delete(t, pool)
+	kubetest.Must(t, kubetest.DeleteInUse(t.Context(), h.API, pool))
 	// The deletion of this claim, which nobody needs, shows that the new manager has cleaned up.
 	stray := &ipamv1.IPAddressClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: firstClaim.Namespace, Name: "stray", Labels: firstClaim.Labels},

@@ -118,7 +118,7 @@ func startRoutedProxy(hub env) {
 	})
 
 	hub.kubectl("apply %s", routedClass)
-	t.Cleanup(func() { hub.kubectl("delete --timeout=1m %s", routedClass) })
+	t.Cleanup(func() { hub.deleteWhenUnused("--timeout=1m " + routedClass) })
 	hub.eventually("the routed proxy is ready", func() error {
 		_, err := shell(client, "kubectl wait proxy/routed --for=condition=Ready --kubeconfig "+hub.Kubeconfig)
 		return err

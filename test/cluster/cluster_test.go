@@ -51,7 +51,7 @@ func TestHostPortsStayOpen(t *testing.T) {
 	hub, _ := setup(t)
 	node := hub.Nodes[0]
 	hub.kubectl("apply -f examples/proxy-hosts.yaml")
-	t.Cleanup(func() { hub.kubectl("delete -f examples/proxy-hosts.yaml --wait=false") })
+	t.Cleanup(func() { hub.deleteWhenUnused("-f examples/proxy-hosts.yaml --wait=false") })
 	route := hub.expose("on-host", "loadBalancerClass: fairlead.dev/proxy-hosts")
 	if route.Address.Addr() != node.IP() {
 		t.Fatalf("the Service has address %s, want %s", route.Address, node.IP())

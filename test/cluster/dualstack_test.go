@@ -53,7 +53,7 @@ func TestDualStack(t *testing.T) {
 			}
 			e.kubectl("delete services -l test=dual-stack --timeout=1m")
 		}
-		hub.kubectl("delete --wait=false %s", dualStackClass)
+		hub.deleteWhenUnused("--wait=false " + dualStackClass)
 	})
 
 	// Pools with spec.proxyHosts take their addresses from this field.

@@ -43,7 +43,7 @@ func TestMigrateWholeCluster(t *testing.T) {
 	hub, tenant := setup(t)
 	serveIngressesWithEnvoy(hub, tenant)
 	hub.kubectl("apply %s", intranetClass)
-	t.Cleanup(func() { hub.kubectl("delete --wait=false %s", intranetClass) })
+	t.Cleanup(func() { hub.deleteWhenUnused("--wait=false " + intranetClass) })
 	hub.patchTenant("tenant", `{"internalClass": "intranet"}`, `{"internalClass": null}`)
 
 	stranger := tenant.Nodes[0]

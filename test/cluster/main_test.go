@@ -278,6 +278,22 @@ func (e env) patchTenant(name, spec, undo string) {
 	e.t.Cleanup(func() { e.kubectl(patch, name, undo) })
 }
 
+// deleteWhenUnused runs kubectl delete once the hub's deletion protection allows it.
+func (e env) deleteWhenUnused(arguments string) {
+	e.t.Helper()
+	deadline := time.Now().Add(timeout) // The test's context has ended before its cleanup.
+	for {
+		_, err := shell(client, "export KUBECONFIG="+e.Kubeconfig+"; kubectl delete --ignore-not-found "+arguments)
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			e.t.Fatal(err)
+		}
+		time.Sleep(500 * time.Millisecond)
+	}
+}
+
 // addressOf waits until a Service has an address, and returns it.
 func (e env) addressOf(service string) string {
 	e.t.Helper()

@@ -75,7 +75,7 @@ func (w *fixture) checkTenantReason(ctx context.Context, tenant *fleet.Tenant, c
 // checkDeletionBlocked deletes a Tenant and checks that the deletion stays blocked.
 func (w *fixture) checkDeletionBlocked(t *testing.T, tenant *fleet.Tenant) {
 	t.Helper()
-	kubetest.Must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
+	kubetest.Must(t, kubetest.DeleteInUse(t.Context(), w.Hub.API, tenantOf(tenant)))
 	held := func(ctx context.Context) error {
 		return w.checkTenantReason(ctx, tenant, v1alpha1.ConditionDeletionBlocked, v1alpha1.ReasonInUse)
 	}

@@ -179,7 +179,7 @@ func testClassDefaulting(h *hub) {
 	p := h.startFakeProxy("1")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
-	h.Delete(h.t, class) // other scenarios must not see a default class
+	h.deleteInUse(class) // other scenarios must not see a default class
 
 	unknown := h.newLoadBalancer("other", 80)
 	unknown.Spec.ClassName = "nonesuch"

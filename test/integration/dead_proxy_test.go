@@ -103,9 +103,11 @@ func testDeadProxyIsNamed(h *hub) {
 	}
 
 	tenant, pool := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, h.newPool()
-	for _, o := range []client.Object{anyAddress, sameAddress, kept, tenant, pool} {
+	for _, o := range []client.Object{anyAddress, sameAddress, kept} {
 		h.Delete(h.t, o)
 	}
+	h.deleteInUse(tenant)
+	h.deleteInUse(pool)
 	kubetest.Wait(h.t, h.API, pool, "naming the proxy", func(p *v1alpha1.AddressPool) error {
 		return checkFenceAdvice(conditionMessage(p.Status.Conditions, v1alpha1.ConditionDeletionBlocked), dead.name)
 	})

@@ -8,8 +8,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func checkDeletionBlocked(conditions []metav1.Condition, words string) error {
@@ -41,9 +44,10 @@ func testDeletionBlocked(h *hub) {
 	// Wait for the first reconcile to add the finalizers.
 	kubetest.Wait(h.t, h.API, class, "finalizer added", func(c *v1alpha1.LoadBalancerClass) error { return checkInUseFinalizer(c.Finalizers) })
 	kubetest.Wait(h.t, h.API, pool, "finalizer added", func(p *v1alpha1.AddressPool) error { return checkInUseFinalizer(p.Finalizers) })
-	h.Delete(h.t, class)
-	h.Delete(h.t, pool)
-	h.Delete(h.t, tn)
+	for _, o := range []client.Object{class, pool, tn} {
+		h.waitForProtection(o, true)
+		h.deleteInUse(o)
+	}
 	kubetest.Wait(h.t, h.API, class, "deletion blocked", func(c *v1alpha1.LoadBalancerClass) error {
 		return checkDeletionBlocked(c.Status.Conditions, "this class is still in use: in-use/api, in-use/web.")
 	})
@@ -88,4 +92,43 @@ func checkInUseFinalizer(finalizers []string) error {
 		return fmt.Errorf("finalizers %q", finalizers)
 	}
 	return nil
+}
+
+// testProtectionFollowsUse checks that the hub refuses to delete a class, a pool and a Tenant only while they are in use.
+func testProtectionFollowsUse(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("203.0.113.232/29")
+	h.startFakeProxy("1").run()
+	class, pool, tn := h.newClass(), h.newPool(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
+	route := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "shop"}, Spec: v1alpha1.RouteSpec{ClassName: h.name}}
+
+	for user, protected := range map[client.Object][]client.Object{h.newLoadBalancer("web", 80): {class, pool, tn}, route: {class, tn}} {
+		h.Create(h.t, user)
+		for _, o := range protected {
+			h.waitForProtection(o, true)
+		}
+		h.Delete(h.t, user)
+		for _, o := range protected {
+			h.waitForProtection(o, false)
+		}
+	}
+}
+
+func (h *hub) waitForProtection(o client.Object, want bool) {
+	h.t.Helper()
+	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("the protection of the %T to be %t", o, want), func(ctx ctx) error {
+		err := h.API.Delete(ctx, o, client.DryRunAll)
+		if want && !apierrors.IsForbidden(err) {
+			return fmt.Errorf("got %w, want Forbidden", err)
+		}
+		if want {
+			return nil
+		}
+		return err
+	})
+}
+
+func (h *hub) deleteInUse(o client.Object) {
+	h.t.Helper()
+	kubetest.Must(h.t, kubetest.DeleteInUse(h.t.Context(), h.API, o))
 }

@@ -90,6 +90,7 @@ func TestScenarios(t *testing.T) {
 		"range-removal":      testRangeRemoval,
 		"quota":              testAddressQuota,
 		"in-use":             testDeletionBlocked,
+		"protection":         testProtectionFollowsUse,
 		"class-defaulting":   testClassDefaulting,
 		"orphaned":           testOrphanedAddress,
 		"manager-restart":    testManagerRestart,

@@ -71,7 +71,7 @@ func TestManagerReplacesProxyOfCordonedNode(t *testing.T) {
 	h.patchProxyStatus(proxy, `{"phase": "Decommissioned"}`)
 	h.WaitDeleted(t, proxy)
 
-	h.Delete(t, set)
+	h.deleteInUse(set)
 	h.waitForProxyLabels("[]")
 }
 

@@ -44,7 +44,7 @@ func TestTenantDeletionAndRecreation(t *testing.T) {
 	h.Create(h.t, keep)
 	stopAgent := h.startRecreatingAgent()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	h.Delete(h.t, tn)
+	h.deleteInUse(tn)
 	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
 		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})

@@ -75,7 +75,7 @@ func testTenantLifecycle(h *hub) {
 		}
 		return nil
 	})
-	h.Delete(h.t, tn)
+	h.deleteInUse(tn)
 	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
 		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})

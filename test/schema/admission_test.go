@@ -111,7 +111,12 @@ func testDeletionProtection(t *testing.T, h *hub) {
 		Address: "192.0.2.78", Pool: "p", Phase: v1alpha1.AddressAllocated, Holders: []v1alpha1.Holder{{Namespace: namespace.Name, Name: "web"}},
 	}}
 	h.Create(t, namespace, address)
-	protected := []client.Object{namespace, address}
+	hosts := kubetest.Namespace(v1alpha1.ProxyPodNamespace)
+	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: hosts.Name, Name: "fairlead-envoy"}}
+	shared := kubetest.Parse(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer,
+		metadata: {namespace: fairlead-system, name: protected, annotations: {fairlead.dev/created-by: helm}}, spec: {ports: [{port: 80}]}}`)
+	h.Ensure(t, hosts, account, shared)
+	protected := []client.Object{namespace, address, shared, kubetest.Namespace(v1alpha1.SystemNamespace), hosts}
 	for _, name := range []string{"targetgroups.fairlead.dev", "addresses.fairlead.dev", "loadbalancers.cluster.x-k8s.io"} {
 		protected = append(protected, kubetest.Parse(t, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: `+name+`}}`))
 	}
@@ -123,12 +128,15 @@ func testDeletionProtection(t *testing.T, h *hub) {
 		kubetest.Must(t, h.API.Get(t.Context(), key, o))
 	}
 	admin := dryRun{t, h.API}
+	admin.delete(account, "fairlead.dev/allow-deletion=true")
 	for _, o := range protected {
 		admin.delete(o, "fairlead.dev/allow-deletion=true")
 		kubetest.Must(t, h.API.Patch(t.Context(), o, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"annotations":{"fairlead.dev/allow-deletion":"true"}}}`))))
 		admin.delete(o, "")
 	}
+	admin.delete(account, "") // The annotation of its namespace covers it.
 	admin.delete(kubetest.Namespace(h.namespace(t)), "")
+	h.Delete(t, shared)
 }
 
 // testManagerConfinement checks what the manager cannot do. The integration tests check that none

@@ -327,7 +327,7 @@ func serveDNS(t *testing.T, host *netns.Namespace, address func() [4]byte) {
 
 func (f attacks) revocation(t *testing.T) {
 	t.Run("BlockedDeletion", func(t *testing.T) {
-		kubetest.Must(t, f.API.Delete(t.Context(), tenantOf(f.victim)))
+		kubetest.Must(t, kubetest.DeleteInUse(t.Context(), f.API, tenantOf(f.victim)))
 		kubetest.Wait(t, f.API, tenantOf(f.victim), "the deletion to be blocked", func(tenant *v1alpha1.Tenant) error {
 			if !meta.IsStatusConditionTrue(tenant.Status.Conditions, v1alpha1.ConditionDeletionBlocked) {
 				return fmt.Errorf("conditions: %v", tenant.Status.Conditions)

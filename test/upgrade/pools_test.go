@@ -121,10 +121,11 @@ func (s *fixture) deletePools(ctx context.Context) error {
 		for _, o := range []client.Object{
 			&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: p.name}}, &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: p.name}},
 		} {
-			if err := s.Hub.API.Delete(ctx, o); err != nil {
+			err := s.poll(ctx, fmt.Sprintf("%T %s to be unused", o, p.name), func(ctx context.Context) error { return s.Hub.API.Delete(ctx, o) })
+			if err != nil {
 				return err
 			}
-			err := s.poll(ctx, fmt.Sprintf("%T %s to be deleted", o, p.name), func(ctx context.Context) error {
+			err = s.poll(ctx, fmt.Sprintf("%T %s to be deleted", o, p.name), func(ctx context.Context) error {
 				err := s.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o)
 				if apierrors.IsNotFound(err) {
 					return nil

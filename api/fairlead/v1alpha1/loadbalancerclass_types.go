@@ -171,6 +171,9 @@ type LoadBalancerClassStatus struct {
 	// +kubebuilder:validation:items:MaxLength=100
 	// +listType=atomic
 	AddressRanges []string `json:"addressRanges,omitempty"`
+	// inUse is true while LoadBalancers or Routes have the class. The hub then refuses to delete it.
+	// +optional
+	InUse bool `json:"inUse,omitempty"`
 	// tunnel is set while a Tenant with a tunnel can use the class.
 	// +optional
 	Tunnel *ClassTunnel `json:"tunnel,omitempty"`

@@ -288,6 +288,10 @@ type TenantStatus struct {
 	AgentVersion string `json:"agentVersion,omitempty"`
 	// +optional
 	Usage *TenantUsage `json:"usage,omitempty"`
+	// inUse is true while the Tenant has LoadBalancers or Routes. The hub then refuses to delete it,
+	// unless it is suspended.
+	// +optional
+	InUse bool `json:"inUse,omitempty"`
 	// excludedTargetCIDRs lists the hub's Service networks, Nodes and Pod CIDRs, and the ranges of other Tenants,
 	// that lie inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
 	// +optional

@@ -192,6 +192,8 @@ const (
 	// AnnotationEpoch on an agent's Lease confirms that the agent has synced all of its objects again
 	// after a hub restore or replacement. The value is the Tenant's status.hubEpoch at that time.
 	AnnotationEpoch = "fairlead.dev/epoch"
+	// AnnotationAllowDeletion set to "true" overrides the admission policy that refuses to delete objects in use.
+	AnnotationAllowDeletion = "fairlead.dev/allow-deletion"
 	// AnnotationRetainUntil is set on an Address whose LoadBalancer is missing. It holds the RFC 3339
 	// time at which the manager releases the Address. An operator can set an earlier time.
 	AnnotationRetainUntil = "fairlead.dev/retain-until"

@@ -30,6 +30,12 @@
 - {apiGroups: [fairlead.dev], resources: [proxies], verbs: [list]}
 {{- end -}}
 
+{{- define "fairlead.disableProxiesRules" -}}
+{{ include "fairlead.removeProxiesRules" . }}
+# The hook ends the deletion protection of this namespace.
+- {apiGroups: [""], resources: [namespaces], resourceNames: [fairlead-hosts], verbs: [patch]}
+{{- end -}}
+
 {{- define "fairlead.uninstallHubRules" -}}
 {{ include "fairlead.removeProxiesRules" . }}
 {{- if .Values.agent.enabled }}
@@ -46,7 +52,9 @@
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
   resourceNames: [fairlead-deletion]
-  verbs: [patch]
+  verbs: [patch, delete]
+# A dry run shows when that policy has ended.
+- {apiGroups: [""], resources: [namespaces], resourceNames: [fairlead-proxies], verbs: [delete]}
 {{- end -}}
 
 {{- if include "fairlead.isRelease" . -}}
@@ -67,7 +75,7 @@ so it comes after update-crds, which can refuse the upgrade.
 {{- $proxies := lookup "apps/v1" "DaemonSet" "fairlead-hosts" "fairlead-proxy" }}
 {{- if and (not .Values.proxy.enabled) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $proxies) .Release.Name) }}
 {{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
-  "name" "remove-proxies" "event" "pre-upgrade" "step" 1 "rules" (include "fairlead.removeProxiesRules" .)) }}
+  "name" "remove-proxies" "event" "pre-upgrade" "step" 1 "rules" (include "fairlead.disableProxiesRules" .)) }}
 {{- end }}
 
 {{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args

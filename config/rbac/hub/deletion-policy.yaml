@@ -1,10 +1,12 @@
 # Refuses deletions that would stop traffic. It prevents mistakes, and is not a security boundary.
 # The finalizers keep the policy in effect after `kubectl delete -k config/default`, so that a second
-# run cannot delete the CRDs. docs/guides/uninstall.md shows how to remove them.
+# run cannot delete the CRDs. "fairlead hook uninstall-hub" removes the policy.
+# Argo CD must not delete it, because a deletion cannot be undone.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: fairlead-deletion
+  annotations: {argocd.argoproj.io/sync-options: Delete=false}
   finalizers: [fairlead.dev/deletion-protection]
 spec:
   failurePolicy: Fail
@@ -17,11 +19,19 @@ spec:
     - apiGroups: [""]
       apiVersions: ["*"]
       operations: [DELETE]
-      resources: [namespaces]
+      resources: [namespaces, serviceaccounts]
+    - apiGroups: [apps]
+      apiVersions: ["*"]
+      operations: [DELETE]
+      resources: [daemonsets]
+    - apiGroups: [cluster.x-k8s.io]
+      apiVersions: ["*"]
+      operations: [DELETE]
+      resources: [loadbalancers]
     - apiGroups: [fairlead.dev]
       apiVersions: ["*"]
       operations: [DELETE]
-      resources: [addresses]
+      resources: [addresses, addresspools, loadbalancerclasses, tenants]
   matchConditions:
   - name: not-exempt
     expression: >-
@@ -32,6 +42,15 @@ spec:
   - name: resource
     expression: >-
       request.resource.resource
+  - name: name
+    expression: >-
+      oldObject.metadata.name
+  # Only the rules for namespaced kinds can use this.
+  - name: leavesWithNamespace
+    expression: >-
+      has(namespaceObject.metadata.deletionTimestamp) ||
+      (has(namespaceObject.metadata.annotations) && 'fairlead.dev/allow-deletion' in namespaceObject.metadata.annotations &&
+      namespaceObject.metadata.annotations['fairlead.dev/allow-deletion'] == 'true')
   validations:
   - expression: >-
       variables.resource != 'customresourcedefinitions' ||
@@ -47,6 +66,49 @@ spec:
       To delete the namespace anyway, annotate it with fairlead.dev/allow-deletion=true
     reason: Forbidden
   - expression: >-
+      variables.resource != 'namespaces' || !(variables.name in ['fairlead-system', 'fairlead-hosts', 'fairlead-proxies'])
+    message: >-
+      Fairlead needs this namespace to serve its load balancers. To remove Fairlead, see docs/guides/uninstall.md.
+      To delete the namespace anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  # The proxies' tokens would not work with a recreated ServiceAccount.
+  - expression: >-
+      !(variables.resource in ['daemonsets', 'serviceaccounts']) || request.namespace != 'fairlead-hosts' ||
+      !(variables.name in ['fairlead-proxy', 'fairlead-envoy']) || variables.leavesWithNamespace
+    message: >-
+      the proxies need this object to serve their load balancers. To remove Fairlead, see docs/guides/uninstall.md.
+      To delete the object anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'loadbalancers' || request.namespace != 'fairlead-system' || !has(oldObject.metadata.annotations) ||
+      !('fairlead.dev/created-by' in oldObject.metadata.annotations) ||
+      oldObject.metadata.annotations['fairlead.dev/created-by'] != 'helm' || variables.leavesWithNamespace
+    message: >-
+      this LoadBalancer has the address of the tenants' Ingresses. To remove Fairlead, see docs/guides/uninstall.md.
+      To delete the LoadBalancer anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  # The finalizers of the next three kinds keep the traffic, but leave the object terminating for good.
+  - expression: >-
+      variables.resource != 'addresspools' || !has(oldObject.status) || !has(oldObject.status.allocated) || oldObject.status.allocated == 0
+    message: >-
+      this AddressPool has allocated addresses. List them with kubectl get addresses, delete their Services, Ingresses and Gateways, and try again.
+      To delete the pool anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'loadbalancerclasses' || !has(oldObject.status) || !has(oldObject.status.inUse) || !oldObject.status.inUse
+    message: >-
+      LoadBalancers or Routes use this class. Delete or move their Services, Ingresses and Gateways, and try again.
+      To delete the class anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  # A suspended Tenant serves no traffic.
+  - expression: >-
+      variables.resource != 'tenants' || !has(oldObject.status) || !has(oldObject.status.inUse) || !oldObject.status.inUse ||
+      (has(oldObject.spec) && has(oldObject.spec.suspend) && oldObject.spec.suspend)
+    message: >-
+      this Tenant has LoadBalancers or Routes. Remove it with kubectl fairlead leave, which lists them.
+      To delete the Tenant anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  - expression: >-
       variables.resource != 'addresses' || oldObject.spec.phase == 'Moved' || !has(oldObject.spec.holders)
     message: >-
       proxies may still serve this Address, and deleting it lets another tenant take it. Delete the LoadBalancers in
@@ -58,6 +120,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fairlead-deletion
+  annotations: {argocd.argoproj.io/sync-options: Delete=false}
   finalizers: [fairlead.dev/deletion-protection]
 spec:
   policyName: fairlead-deletion

@@ -28,6 +28,7 @@ install)
   kubectl --context tenant -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m
   ;;
 uninstall)
+  objects | kubectl --context hub annotate -f - fairlead.dev/allow-deletion=true # The pool's status may be outdated.
   objects | kubectl --context hub delete --timeout=1m -f -
   kubectl --context tenant -n fairlead-hosts delete daemonset/fairlead-proxy --cascade=foreground --timeout=1m
   ;;

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
 )
@@ -50,6 +51,15 @@ func (c *Cluster) Get(t testing.TB, o client.Object) {
 func (c *Cluster) Delete(t testing.TB, o client.Object) {
 	t.Helper()
 	Must(t, c.API.Delete(t.Context(), o))
+}
+
+// DeleteInUse deletes an object in spite of the hub's deletion protection. Its finalizers still apply.
+func DeleteInUse(ctx context.Context, api client.Client, o client.Object) error {
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}}}`, v1alpha1.AnnotationAllowDeletion)
+	if err := api.Patch(ctx, o.DeepCopyObject().(client.Object), client.RawPatch(types.MergePatchType, patch)); err != nil {
+		return err
+	}
+	return api.Delete(ctx, o)
 }
 
 // WaitDeleted waits until an object no longer exists. If o has a UID, the wait also ends when

@@ -76,12 +76,20 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 	next := class.DeepCopy()
 	next.Status.AddressRanges = ranges
+	next.Status.InUse, err = r.isInUse(ctx, class.Name)
+	if err != nil {
+		return reconcile.Result{}, fmt.Errorf("class %s: %w", class.Name, err)
+	}
 	conditions.Put(&next.Status.Conditions, condition)
 	kube.SetDeletionBlocked(&next.Status.Conditions, class.Generation, blockedMessage)
 	if _, err := kube.PatchStatus(ctx, r.Client, class, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("class %s: %w", class.Name, err)
 	}
 	return reconcile.Result{}, nil
+}
+
+func (r *Reconciler) isInUse(ctx context.Context, class string) (bool, error) {
+	return kube.HasLoadBalancerOrRoute(ctx, r.Client, client.MatchingFields{byClass: class})
 }
 
 // users returns the sorted names of the LoadBalancers and Routes that use a class.

@@ -2,6 +2,7 @@ package class
 
 import (
 	"context"
+	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -15,8 +16,25 @@ import (
 // Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "class"
 
+// byClass indexes LoadBalancers and Routes by the name of their class.
+const byClass = "className"
+
+func classNameOf(o client.Object) string {
+	if route, ok := o.(*v1alpha1.Route); ok {
+		return route.Spec.ClassName
+	}
+	return o.(*clusterv1.LoadBalancer).Spec.ClassName
+}
+
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	keys := func(o client.Object) []string { return []string{classNameOf(o)} }
+	for _, kind := range []client.Object{&clusterv1.LoadBalancer{}, &v1alpha1.Route{}} {
+		if err := m.GetFieldIndexer().IndexField(context.Background(), kind, byClass, keys); err != nil {
+			return fmt.Errorf("indexing %T by class: %w", kind, err)
+		}
+	}
+
 	allClasses := func(ctx context.Context, _ client.Object) []reconcile.Request {
 		list := &v1alpha1.LoadBalancerClassList{}
 		if err := m.Client.List(ctx, list); err != nil {
@@ -32,30 +50,27 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		if l.GetNamespace() == v1alpha1.SystemNamespace { // Any class can name it as its shared LoadBalancer.
 			return allClasses(ctx, l)
 		}
-		return r.classInDeletion(ctx, l)
+		return r.classIfUseChanged(ctx, l)
 	}
 
 	return m.AddController(Name, r, 1,
 		m.Kind(&v1alpha1.LoadBalancerClass{}, nil),
 		m.Kind(&v1alpha1.AddressPool{}, allClasses),
-		m.Kind(&clusterv1.LoadBalancer{}, classesOfLoadBalancer, setup.ContentChanged),
-		m.Kind(&v1alpha1.Route{}, r.classInDeletion, setup.ContentChanged),
+		m.Kind(&clusterv1.LoadBalancer{}, classesOfLoadBalancer, setup.ContentChanged, setup.AfterInitialList),
+		m.Kind(&v1alpha1.Route{}, r.classIfUseChanged, setup.ContentChanged, setup.AfterInitialList),
 		m.Barrier(&kube.Queue{}, nil),
 	)
 }
 
-// classInDeletion maps a LoadBalancer or Route to its class if the class is being deleted, because
-// the object may have been its last user.
-func (r *Reconciler) classInDeletion(ctx context.Context, o client.Object) []reconcile.Request {
-	var key types.NamespacedName
-	switch o := o.(type) {
-	case *clusterv1.LoadBalancer:
-		key.Name = o.Spec.ClassName
-	case *v1alpha1.Route:
-		key.Name = o.Spec.ClassName
-	}
+// classIfUseChanged maps a LoadBalancer or Route to its class if it is the first or the last user, or
+// if the class is being deleted and lists its users.
+func (r *Reconciler) classIfUseChanged(ctx context.Context, o client.Object) []reconcile.Request {
 	c := &v1alpha1.LoadBalancerClass{}
-	if err := r.Client.Get(ctx, key, c); err != nil || c.DeletionTimestamp == nil {
+	if err := r.Client.Get(ctx, types.NamespacedName{Name: classNameOf(o)}, c); err != nil {
+		return nil
+	}
+	inUse, err := r.isInUse(ctx, c.Name)
+	if err == nil && inUse == c.Status.InUse && c.DeletionTimestamp == nil {
 		return nil
 	}
 	return []reconcile.Request{setup.Request("", c.Name)}

@@ -312,7 +312,10 @@ func (r *Reconciler) collectUsage(ctx context.Context, t *v1alpha1.Tenant, f *st
 		f.missing = append(f.missing, list.Items[i].Name)
 	}
 	slices.Sort(f.missing)
-	return nil
+
+	var err error
+	f.inUse, err = kube.HasLoadBalancerOrRoute(ctx, r.Client, client.InNamespace(t.NamespaceName()))
+	return err
 }
 
 // deletionBlockers returns the sorted names of the LoadBalancers, and of the Routes on shared

@@ -36,6 +36,7 @@ type statusInputs struct {
 	// rejectedCluster is the UID of another cluster whose agent is trying to use this Tenant, if any.
 	rejectedCluster string
 	usage           v1alpha1.TenantUsage
+	inUse           bool
 	// missing lists the LoadBalancers whose Service disappeared without the agent observing its
 	// deletion.
 	missing []string
@@ -60,6 +61,7 @@ func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinati
 func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s := *f.tenant.Status.DeepCopy()
 	s.Usage = &f.usage
+	s.InUse = f.inUse
 	s.Hostnames = slices.Clone(f.hostnames.Held)
 	blockedMessage := ""
 	if len(f.blocking) > 0 {
