@@ -343,3 +343,67 @@ func TestNewLeaderRecoversUnsavedReservations(t *testing.T) {
 	next.expect(serviceRequest("b", "other"), "192.0.2.2")
 	next.expect(web, "192.0.2.1")
 }
+
+// portPools returns a pool of each kind in which tenants share one address by port.
+func portPools() map[string]ipam.Pool {
+	at := netip.MustParseAddr("192.0.2.1")
+	shared := ipam.Pool{Name: "public", ByPort: true, MaxPerTenant: 2, Ranges: []ipam.Range{{First: at, Last: at}}}
+	external, hosts := shared, shared
+	external.ExternalLoadBalancer = true
+	hosts.Ranges, hosts.Hosts, hosts.HostPorts = nil, "edge", ipam.PortRange{First: 1, Last: 65535}
+	return map[string]ipam.Pool{"shared": shared, "external": external, "hosts": hosts}
+}
+
+func portRequest(tenant string, number int32) ipam.Request {
+	n := serviceRequest(tenant, fmt.Sprint("port-", number))
+	n.Ports = []ipam.Port{{Protocol: "TCP", Number: number}}
+	return n
+}
+
+func (p reservingPool) expectPort(n ipam.Request, want bool) {
+	p.t.Helper()
+	p.create(n)
+	if got := len(p.allocations.HeldBy(n.Ref)) > 0; got != want {
+		p.t.Fatalf("%s has its port: %t, want %t", n.Ref, got, want)
+	}
+}
+
+func TestWaitingTenantCannotTakePortOfRecreatedService(t *testing.T) {
+	for name, pool := range portPools() {
+		t.Run(name, func(t *testing.T) {
+			p, owner, rival := newReservingPool(t), portRequest("a", 5432), portRequest("b", 5432)
+			p.SetPools([]ipam.Pool{pool})
+			p.expectPort(owner, true)
+			p.expectPort(rival, false)
+
+			p.remove(owner)
+			p.expectPort(rival, false)
+
+			next := newReservingPool(t)
+			next.SetPools([]ipam.Pool{pool})
+			next.LoadReservations(pool.Name, p.ReservationsOf(pool.Name))
+			next.expectPort(rival, false)
+			next.expectPort(owner, true)
+
+			next.remove(owner)
+			next.ExpireReservations(pool.Name, time.Now().Add(time.Hour))
+			next.expectPort(rival, true)
+		})
+	}
+}
+
+func TestTenantCannotReserveMorePortsThanItCanHold(t *testing.T) {
+	for name, pool := range portPools() {
+		t.Run(name, func(t *testing.T) {
+			p := newReservingPool(t)
+			p.SetPools([]ipam.Pool{pool})
+			for number := range int32(10) {
+				p.expectPort(portRequest("a", 1000+number), true)
+				p.remove(portRequest("a", 1000+number))
+			}
+
+			p.expectPort(portRequest("b", 1006), true)
+			p.expectPort(portRequest("b", 1009), false)
+		})
+	}
+}

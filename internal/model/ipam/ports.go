@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -287,6 +288,11 @@ func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diagn
 	if whole, ok := c.At(at); ok {
 		return Step{}, diagnostic.Problemf(clusterv1.ReasonAddressInUse, "Address %s is held exclusively by %s. Request another address, or remove the request.", at, c.describeHolder(whole))
 	}
+	if r := c.portReservation(pool, at, p); r != nil && !held {
+		return Step{}, diagnostic.Problemf(clusterv1.ReasonPortInUse,
+			"%s is reserved until %s for the load balancer that released it. Wait, or use another port.",
+			diagnostic.Capitalize(w.String()), r.Until.UTC().Format(time.RFC3339))
+	}
 	switch {
 	case e.Phase == Moved:
 		return Step{}, diagnostic.Problemf(clusterv1.ReasonPortInUse, "%s is reserved for a load balancer that moved to another hub cluster. Use another port, or ask the hub administrator to delete Address %s once it is unused.", diagnostic.Capitalize(w.String()), e.Name)
@@ -307,17 +313,20 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	}
 	name, held := c.byPort[Key{at, pool.Hosts, p}]
 	if !held {
-		return !pool.ExternalLoadBalancer || !c.isForeignNumber(at, p.Number)
+		isTaken := pool.ExternalLoadBalancer && c.isForeignNumber(at, p.Number)
+		return !isTaken && c.portReservation(pool, at, p) == nil
 	}
 	e := c.entries[name]
 	_, mine := e.Holder(c.Ref)
 	return mine && e.ProxyPool == c.ProxyPool && (e.Phase == Allocated || e.Phase == Releasing && e.Pool == pool.Name)
 }
 
+func allProtocols() []string { return []string{"TCP", "UDP", "SCTP"} }
+
 // isForeignNumber reports whether another namespace has a port number with any protocol. Some clouds
 // identify a listener by its number alone, so a second protocol could replace it.
 func (c *chooser) isForeignNumber(at netip.Addr, number int32) bool {
-	return slices.ContainsFunc([]string{"TCP", "UDP", "SCTP"}, func(protocol string) bool {
+	return slices.ContainsFunc(allProtocols(), func(protocol string) bool {
 		return c.isForeign(c.entries[c.byPort[Key{at, "", Port{Protocol: protocol, Number: number}}]])
 	})
 }

@@ -29,6 +29,7 @@ func (l *Allocations) Reserve(pool string, r Reservation) {
 	if !l.canReserve(pool, r) {
 		return
 	}
+	r.Key.Hosts = l.pools[pool].Hosts // The pool's status does not record it.
 
 	l.reserved[r.Key] = append(l.reserved[r.Key], &r)
 	l.endReservations(pool, func(old *Reservation) bool { return old.Key == r.Key && old.Holder == r.Holder })
@@ -40,13 +41,19 @@ func (l *Allocations) Reserve(pool string, r Reservation) {
 }
 
 // canReserve refuses Tenants what is outside a pool's ranges, such as IPAM claims, which they could
-// hoard beyond their quota. The public address of an external load balancer ends with its release.
+// hoard beyond their quota. The public address of an external load balancer ends with its release, unless
+// the load balancer is shared by port.
 func (l *Allocations) canReserve(pool string, r Reservation) bool {
 	p := l.pools[pool]
-	if p == nil {
+	switch {
+	case p == nil:
+		return false
+	case r.HubOnly:
+		return true
+	case p.Deleting, p.ExternalLoadBalancer && !p.ByPort:
 		return false
 	}
-	return r.HubOnly || !p.Deleting && !p.ExternalLoadBalancer && p.allocator(r.Key.Address).index(r.Key.Address) >= 0
+	return p.Hosts != "" || p.allocator(r.Key.Address).index(r.Key.Address) >= 0
 }
 
 // firstToYield returns the oldest reservation of the tenant that has the most, and within it of the Service
@@ -77,25 +84,29 @@ func largestGroup(reservations []*Reservation, key func(*Reservation) string) (l
 	return largest
 }
 
-// TrimReservations ends a tenant's reservations of the addresses in a pool that exceed what it could hold at
-// once, and reports whether any ended. They would let it keep the whole pool from requests for specific addresses.
+// TrimReservations ends a tenant's reservations in a pool that exceed what it could hold at once, and reports
+// whether any ended. They would let it keep the whole pool from requests for specific addresses or ports.
 func (l *Allocations) TrimReservations(pool string, owner Owner) (ended bool) {
 	p := l.pools[pool]
-	if p == nil || p.ByPort || owner.Tenant == "" {
+	if p == nil || owner.Tenant == "" {
 		return false
 	}
 
 	var own []*Reservation
 	seen := sets.New[Key]()
 	for _, r := range l.reservations[pool] {
-		if r.Holder.Namespace == owner.Namespace && !r.HubOnly && !l.isHeld(r.Key.Address) && !seen.Has(r.Key) {
+		if r.Holder.Namespace == owner.Namespace && !r.HubOnly && !l.isKeyHeld(r.Key) && !seen.Has(r.Key) {
 			seen.Insert(r.Key)
 			own = append(own, r)
 		}
 	}
 
+	quota := owner.Quota.Addresses
+	if p.ByPort {
+		quota = owner.Quota.Ports
+	}
 	exceeds := func(limit int) bool { return limit != Unlimited && len(own) > limit }
-	for exceeds(owner.Quota.Addresses) || exceeds(p.MaxPerTenant) {
+	for exceeds(quota) || exceeds(p.MaxPerTenant) {
 		key := firstToYield(own).Key
 		matches := func(r *Reservation) bool { return r.Key == key && r.Holder.Namespace == owner.Namespace && !r.HubOnly }
 		own = slices.DeleteFunc(own, matches)
@@ -103,6 +114,15 @@ func (l *Allocations) TrimReservations(pool string, owner Owner) (ended bool) {
 		ended = true
 	}
 	return ended
+}
+
+// isKeyHeld reports whether a port, or any part of a whole address, is allocated or being released.
+func (l *Allocations) isKeyHeld(key Key) bool {
+	if key.Port == (Port{}) {
+		return l.isHeld(key.Address)
+	}
+	_, held := l.byPort[key]
+	return held
 }
 
 // ReservationsOf returns the reservations of a pool, oldest first.
@@ -192,6 +212,27 @@ func (c *chooser) hasReservedPort(address netip.Addr) bool {
 	return slices.ContainsFunc(c.Ports, func(p Port) bool { return len(c.reserved[Key{Address: address, Port: p}]) > 0 })
 }
 
+// portReservation returns a reservation that keeps a free port from the request, or nil. As with
+// checkReserved, a pool that is being restored has none.
+func (c *chooser) portReservation(pool *poolState, at netip.Addr, p Port) *Reservation {
+	if c.Owner.Tenant == "" || pool.Restoring {
+		return nil
+	}
+	protocols := []string{p.Protocol}
+	if pool.ExternalLoadBalancer {
+		protocols = allProtocols() // See isForeignNumber.
+	}
+
+	for _, protocol := range protocols {
+		for _, r := range c.reserved[Key{at, pool.Hosts, Port{Protocol: protocol, Number: p.Number}}] {
+			if r.Holder.Namespace != c.Namespace || !c.mayRequest(pool, r) {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
 // tryReserved allocates an address that is reserved for the LoadBalancer. It returns a problem if
 // the LoadBalancer should wait for one, and nil, nil if it needs another address.
 func (c *chooser) tryReserved() ([]Step, *diagnostic.Problem) {
@@ -219,7 +260,7 @@ func (c *chooser) ownReserved() (out []netip.Addr) {
 		}
 		for _, r := range slices.Backward(c.reservations[pool]) {
 			address := r.Key.Address
-			if r.Holder == c.Ref && c.family.Has(address) && !c.avoids(address) && !slices.Contains(out, address) {
+			if r.Holder == c.Ref && r.Key.Hosts == "" && c.family.Has(address) && !c.avoids(address) && !slices.Contains(out, address) {
 				out = append(out, address)
 			}
 		}
