@@ -42,6 +42,20 @@ func (r *Report) checkKeyAccess(f *Facts) {
 	}
 }
 
+// checkKeysAtRest is only a reminder, because the API does not show how the hub stores objects.
+func (r *Report) checkKeysAtRest(f *Facts) {
+	if len(classesOfNamespacesWithKeys(f)) == 0 {
+		return
+	}
+	r.add(Result{
+		Area:    areaSecurity,
+		Object:  "RouteCertificates",
+		State:   output.Skipped,
+		Message: "they hold the tenants' TLS keys and password hashes, and this command cannot tell whether the hub encrypts them at rest",
+		Fix:     "Make sure that the API server's encryption configuration lists routecertificates.fairlead.dev.",
+	})
+}
+
 func (r *Report) warnKeyAccess(pool string, tenants []string, fix string) {
 	if len(tenants) == 0 {
 		return

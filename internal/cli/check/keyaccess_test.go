@@ -46,7 +46,7 @@ routes:
 			c.change(o)
 
 			r := &Report{}
-			r.checkSecurity(&Facts{Objects: o})
+			r.checkKeyAccess(&Facts{Objects: o})
 			if c.wantFix == "" {
 				if len(r.Checks) > 0 {
 					t.Errorf("got %+v, want no warning", r.Checks)
@@ -57,5 +57,20 @@ routes:
 				t.Errorf("got %+v, want a warning about the pool lab whose fix has %q", r.Checks, c.wantFix)
 			}
 		})
+	}
+}
+
+func TestCheckMentionsEncryptionAtRestOnlyWithKeys(t *testing.T) {
+	for routes, want := range map[string]int{"[{spec: {}}]": 0, "[{spec: {virtualHosts: [{certificate: tls}]}}]": 1} {
+		o := &inspect.Objects{}
+		if err := yaml.Unmarshal([]byte(routes), &o.Routes); err != nil {
+			t.Fatal(err)
+		}
+
+		r := &Report{}
+		r.checkSecurity(&Facts{Objects: o})
+		if len(r.Checks) != want || want > 0 && !strings.Contains(r.Checks[0].Fix, "routecertificates.fairlead.dev") {
+			t.Errorf("%s: got %+v, want %d reminders", routes, r.Checks, want)
+		}
 	}
 }

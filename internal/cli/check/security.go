@@ -150,6 +150,7 @@ func (r *Report) checkSecurity(f *Facts) {
 	}
 	r.checkRouteMemory(f)
 	r.checkKeyAccess(f)
+	r.checkKeysAtRest(f)
 
 	for _, pool := range f.Pools {
 		if pool.Spec.SharingPolicy == v1alpha1.SharingAny {
