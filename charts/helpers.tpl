@@ -31,7 +31,13 @@ it would break "helm template": without a cluster, Helm knows no kinds and assum
 {{/* fairlead.files prints the objects of the files that match .glob, except the kinds in .skip. */}}
 {{- define "fairlead.files" -}}
 {{- range $path, $_ := .root.Files.Glob .glob -}}
-{{- if ne (base $path) "kustomization.yaml" -}}
+{{- if eq (base $path) "traffic.yaml" -}}
+{{- /* Helm creates roles before policies, but keeps the order in a List. This role is unsafe without its policy. */ -}}
+{{- $items := list -}}
+{{- range $.root.Files.Get $path | splitList "\n---\n" }}{{ $items = append $items (fromYaml .) }}{{ end }}
+---
+{{ toYaml (dict "apiVersion" "v1" "kind" "List" "items" $items) }}
+{{- else if ne (base $path) "kustomization.yaml" -}}
 {{- range $.root.Files.Get $path | splitList "\n---\n" -}}
 {{- $object := fromYaml . -}}
 {{- $isReleaseNamespace := and (eq $object.kind "Namespace") (eq $object.metadata.name $.root.Release.Namespace) (include "fairlead.isRelease" $.root) -}}

@@ -136,6 +136,23 @@ func TestChartAddsExtraAddressPools(t *testing.T) {
 	}
 }
 
+func TestChartsBindTrafficRolesAfterTheirPolicies(t *testing.T) {
+	for chart, name := range map[string]string{"fairlead": "fairlead-manager-traffic", "fairlead-agent": "fairlead-agent-traffic"} {
+		out, err := exec.CommandContext(t.Context(), "../../bin/helm", "template", "../../charts/"+chart, chartValues).Output()
+		kubetest.Must(t, err)
+
+		var kinds []string
+		for _, o := range decodeManifests(t, string(out)) {
+			if o.GetName() == name {
+				kinds = append(kinds, o.GetKind())
+			}
+		}
+		if !strings.HasSuffix(strings.Join(kinds, " "), "ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding Role RoleBinding") {
+			t.Errorf("%s: got the order %q, want the role last", chart, kinds)
+		}
+	}
+}
+
 func TestChartLeavesAddressesForOtherTenants(t *testing.T) {
 	for values, want := range map[string]string{
 		"addresses={10.77.0.200-10.77.0.250}":              "41",
