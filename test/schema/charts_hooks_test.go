@@ -61,9 +61,10 @@ func testReleaseNamespace(t *testing.T, c *kubetest.Cluster) {
 	}{
 		{"fairlead", []string{"--namespace=default"}, "add --namespace fairlead --create-namespace"},
 		{"fairlead-agent", []string{"--namespace=default"}, "add --namespace fairlead --create-namespace"},
+		{"fairlead-aws", []string{"--namespace=default"}, "a namespace of its own"},
 		{"fairlead", []string{"--namespace=clusters", autoJoin}, "keep Clusters in another namespace"},
 	} {
-		args := []string{"install", test.chart, "../../charts/" + test.chart, "--dry-run=server", chartValues, "--kubeconfig=" + c.Kubeconfig()}
+		args := []string{"install", test.chart, "../../charts/" + test.chart, "--dry-run=server", "--set=image=test.invalid/fairlead", "--kubeconfig=" + c.Kubeconfig()}
 		out, err := exec.CommandContext(t.Context(), "../../bin/helm", append(args, test.flags...)...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), test.refusal) {
 			t.Errorf("%s %q: got error %v, want the refusal %q\n%.2000s", test.chart, test.flags, err, test.refusal, out)

@@ -1,1 +1,2 @@
 {{- include "fairlead.checkVersions" (dict "root" . "role" "hub") -}}
+{{- include "fairlead.checkNamespace" . -}}
