@@ -554,6 +554,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              inUse:
+                description: inUse is true while LoadBalancers or Routes have the
+                  class. The hub then refuses to delete it.
+                type: boolean
               observedGeneration:
                 description: observedGeneration is the metadata.generation that the
                   status describes, or -1 for a new object.

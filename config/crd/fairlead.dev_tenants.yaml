@@ -69,7 +69,7 @@ spec:
               allowHubNodes:
                 description: |-
                   allowHubNodes lets the Tenant use the hub's Nodes within spec.targetCIDRs as targets, even if
-                  another Tenant has their subnet. Set it only on the Tenant of the hub's own cluster.
+                  another Tenant has their subnet, and the hub's Pods. Set it only on the Tenant of the hub's own cluster.
                 type: boolean
               classReplacements:
                 description: |-
@@ -444,12 +444,12 @@ spec:
                 x-kubernetes-list-type: map
               excludedTargetCIDRs:
                 description: |-
-                  excludedTargetCIDRs lists the hub's Service networks and Nodes, and the ranges of other Tenants,
+                  excludedTargetCIDRs lists the hub's Service networks, Nodes and Pod CIDRs, and the ranges of other Tenants,
                   that lie inside a broader entry of spec.targetCIDRs. To allow one, give it its own entry there.
                 items:
                   maxLength: 49
                   type: string
-                maxItems: 16384
+                maxItems: 32768
                 type: array
                 x-kubernetes-list-type: atomic
               hostnames:
@@ -479,6 +479,11 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              inUse:
+                description: |-
+                  inUse is true while the Tenant has LoadBalancers or Routes. The hub then refuses to delete it,
+                  unless it is suspended.
+                type: boolean
               namespaceState:
                 description: |-
                   namespaceState is Claimed once the manager has given the Tenant its namespace. While it is
