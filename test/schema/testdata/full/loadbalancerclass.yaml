@@ -16,6 +16,7 @@ spec:
     drainTimeout: 5m0s
     healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}
 status:
+  inUse: true
   tunnel:
     aliasRange: 240.0.0.0/4
     proxies:

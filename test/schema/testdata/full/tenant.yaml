@@ -25,6 +25,7 @@ spec:
   externalEndpointNamespaces: [legacy]
   externalHostNamespaces: [shop]
 status:
+  inUse: true
   observedGeneration: 1
   namespaceState: Claimed
   hostnames: ["*.shop.example.com"]
