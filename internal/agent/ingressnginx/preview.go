@@ -75,7 +75,7 @@ func PreviewIngress(
 	t := Translate(in)
 	preview.Route = v1alpha1.RouteSpec{VirtualHosts: t.Hosts, Backends: placeholderBackends(t)}
 	preview.Rejected = t.Rejected
-	preview.SelectsClients = t.SelectsClients
+	preview.SelectsClients = in.SelectsClients() && len(t.Services) > 0
 	for _, problem := range t.Problems {
 		if !slices.Contains(t.translation.notes, problem) {
 			preview.Problems = append(preview.Problems, problem)

@@ -15,8 +15,6 @@ type Result struct {
 	Services map[string]networkingv1.IngressServiceBackend
 	// Rejected is true if no request may reach a backend.
 	Rejected bool
-	// SelectsClients is true if only some clients may reach Services, also because of a neighbor's client CA.
-	SelectsClients bool
 	// NeedsPodTargets is true if the rules have affinity, which cannot work through a node port.
 	NeedsPodTargets bool
 	Problems        feedback.Problems
@@ -24,16 +22,21 @@ type Result struct {
 	translation *translation
 }
 
+// SelectsClients reports whether only some clients may reach the backends of the Ingress, also because of a
+// neighbor's client CA. It does not read in.Prepared, whose backends depend on the result.
+func (in Input) SelectsClients() bool {
+	s := in.parseSettings()
+	return routespec.SelectsClients(*s.intendedRule()) || len(in.Neighbors.clientAuth) > 0
+}
+
 // Translate converts an Ingress to the virtual hosts of its Route.
 func Translate(in Input) *Result {
 	t := translateIngress(in)
 	t.reportBypassedSettings(in)
-	selectsClients := routespec.SelectsClients(*t.intendedRule()) || len(in.Neighbors.clientAuth) > 0
 	return &Result{
 		Hosts:           t.hosts,
 		Services:        t.services,
 		Rejected:        t.rejected,
-		SelectsClients:  selectsClients && len(t.services) > 0,
 		NeedsPodTargets: t.rule.Affinity != nil,
 		Problems:        t.problems,
 		translation:     t,

@@ -74,10 +74,8 @@ func translateIngress(in Input) *translation {
 		services: map[string]networkingv1.IngressServiceBackend{},
 		borrowed: sets.New[string](),
 	}
-	if in.Canary == nil {
-		t.settings = parseMain(in.Main.Annotations, in.Class)
-	} else {
-		t.settings = canarySettings(in.Main, in.Canary, in.Class)
+	t.settings = in.parseSettings()
+	if in.Canary != nil {
 		t.diverted = backendsByPath(entries(in.Canary))
 		t.reportPathsWithoutMain(in)
 	}
@@ -111,6 +109,13 @@ func translateIngress(in Input) *translation {
 	}
 	t.reportGrowth()
 	return t
+}
+
+func (in Input) parseSettings() settings {
+	if in.Canary == nil {
+		return parseMain(in.Main.Annotations, in.Class)
+	}
+	return canarySettings(in.Main, in.Canary, in.Class)
 }
 
 // reportPathsWithoutMain reports the paths of a canary that its main Ingress lacks.

@@ -6,9 +6,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"strings"
 )
 
 // ExcludesSources reports whether an allow list excludes any client. That of cert-manager's solvers does not.
@@ -22,6 +24,24 @@ func SelectsClients(rule v1alpha1.RouteRule) bool {
 		rule.SourceRanges = nil
 	}
 	return translate.Restricted(&rule) && !translate.RefusesAll(&rule)
+}
+
+// ChallengeSolvers returns the names of the backends that hosts use only for HTTP-01 challenges. Their answers
+// are public, and cert-manager gives them a Service of type NodePort, so that node port bypasses nothing.
+func ChallengeSolvers(hosts []v1alpha1.VirtualHost) sets.Set[string] {
+	solvers, others := sets.New[string](), sets.New[string]()
+	for _, host := range hosts {
+		for _, rule := range host.Rules {
+			isLiteral := rule.Path != nil && rule.Path.Type != v1alpha1.PathRegularExpression
+			rewrites := rule.RewritePath != "" || rule.RewritePrefix != ""
+			if isLiteral && strings.HasPrefix(rule.Path.Value, lb.ACMEChallengePath) && !rewrites {
+				solvers.Insert(Destinations(&rule)...)
+			} else {
+				others.Insert(Destinations(&rule)...)
+			}
+		}
+	}
+	return solvers.Difference(others)
 }
 
 // NodePortBypass returns the warning for Services that are behind access restrictions, and have a node

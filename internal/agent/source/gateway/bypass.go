@@ -57,5 +57,5 @@ func (b *binding) protectedBackends(listeners []*listener) sets.Set[string] {
 			}
 		}
 	}
-	return names
+	return names.Difference(routespec.ChallengeSolvers(b.hosts))
 }

@@ -25,10 +25,6 @@ import (
 
 // resolveBackends returns the usable backends of t, sorted by name.
 func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) ([]v1alpha1.RouteBackend, error) {
-	if t.SelectsClients || routespec.ExcludesSources(b.class.spec.SourceRanges) {
-		b.protected = sets.KeySet(t.Services)
-	}
-
 	var backends []v1alpha1.RouteBackend
 	for _, name := range slices.Sorted(maps.Keys(t.Services)) {
 		backend, err := b.resolveBackend(ctx, name, t.Services[name])

@@ -58,6 +58,10 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 
 func TestTenantCanRefuseNodePortBypass(t *testing.T) {
 	restricted := func(ing *networkingv1.Ingress) { withSetting(ing, "allowlist-source-range", "10.0.0.0/8") }
+	solver := func(ing *networkingv1.Ingress) {
+		restricted(ing)
+		ing.Spec.Rules[0].HTTP.Paths[0].Path = "/.well-known/acme-challenge/token"
+	}
 	throughAlias := func(ing *networkingv1.Ingress) {
 		restricted(ing)
 		ing.Spec.Rules[0].HTTP.Paths[0].Backend.Service.Name = "alias"
@@ -76,6 +80,7 @@ func TestTenantCanRefuseNodePortBypass(t *testing.T) {
 		{"source ranges of the class", func(*networkingv1.Ingress) {}, `{sourceRanges: [10.0.0.0/8]}`, v1.ServiceTypeClusterIP, "NodePort", true},
 		{"own node port with Pod targets", restricted, `{}`, v1.ServiceTypeNodePort, "Pod", true},
 		{"Pod targets", restricted, `{}`, v1.ServiceTypeClusterIP, "Pod", false},
+		{"HTTP-01 solver", solver, `{}`, v1.ServiceTypeNodePort, "NodePort", false},
 		{"no restriction", func(*networkingv1.Ingress) {}, `{}`, v1.ServiceTypeNodePort, "NodePort", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -101,6 +106,29 @@ func TestTenantCanRefuseNodePortBypass(t *testing.T) {
 				if c.wantRefusal {
 					f.wantWarning(ing, "NodePortBypass", "Service web gets no traffic")
 				}
+			})
+		})
+	}
+}
+
+func TestRefusalCoversFallbackAndMirror(t *testing.T) {
+	for annotation, value := range map[string]string{"default-backend": "web", "mirror-target": "http://web." + namespace + ".svc$request_uri"} {
+		t.Run(annotation, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				web := newService("web", 80)
+				web.Spec.Type = v1.ServiceTypeClusterIP
+				ing := newIngress("cart", "/")
+				ing.Spec.Rules[0].HTTP.Paths[0].Backend.Service.Name = "absent"
+				withSetting(ing, "allowlist-source-range", "10.0.0.0/8")
+				withSetting(ing, annotation, value)
+				f.create(web, newEndpoints(), ing)
+				f.start()
+				f.advance(time.Minute)
+				wantCount[*v1.Service](f, f.tenant, 2) // The second is the companion.
+
+				f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
+				f.advance(time.Minute)
+				wantCount[*v1.Service](f, f.tenant, 1)
 			})
 		})
 	}

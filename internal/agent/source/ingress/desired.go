@@ -272,11 +272,18 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	}
 	in.ReportClientAuth(&b.problems)
 
+	selectsClients := in.SelectsClients() || routespec.ExcludesSources(b.class.spec.SourceRanges)
+	if selectsClients {
+		b.protected = sets.New(ingressnginx.FallbackBackend, ingressnginx.MirrorBackend)
+	}
 	in.Prepared, err = b.prepare(ctx, main, mainRoute)
 	if err != nil {
 		return nil, err
 	}
 	t := ingressnginx.Translate(in)
+	if selectsClients {
+		b.protected = b.protected.Union(sets.KeySet(t.Services)).Difference(routespec.ChallengeSolvers(t.Hosts))
+	}
 	b.problems = append(b.problems, t.Problems...)
 	t.Hosts = allowedHosts(in.Access, t.Hosts) // Not even a denial may reach the host of another namespace.
 	if len(t.Hosts) == 0 && (b.hasConflict || in.Canary == nil) {

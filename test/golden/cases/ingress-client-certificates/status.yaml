@@ -40,9 +40,6 @@ status:
     - ip: 192.0.2.1
 ---
 events:
-- Warning (NodePortBypass) Hosts that reach the Nodes can bypass authentication and
-  source ranges through a node port of Service web; use a ClusterIP Service with fairlead.dev/target-type=Pod
-  or with join --tunnel, or admit only the proxies with a firewall rule
 - Normal (Programmed) Ingress is ready at 192.0.2.1 for partners.example.com
 object: Ingress shop/solver
 status:
