@@ -233,7 +233,7 @@ func TestJoinRefusesWithoutChangingAnything(t *testing.T) {
 func TestProposedCIDRsCoverNodesAndPods(t *testing.T) {
 	for targets, want := range map[v1alpha1.TargetType]string{
 		v1alpha1.TargetTypeNodePort: "10.1.2.0/24 198.51.100.0/24 fd00:1::/64",
-		v1alpha1.TargetTypePod:      "10.1.2.0/24 10.244.0.0/16 172.16.0.0/12 198.51.100.0/24 fd00:1::/64 fd00:2::/56",
+		v1alpha1.TargetTypePod:      "10.1.2.0/24 10.244.0.0/16 198.51.100.0/24 fd00:1::/64 fd00:2::/56",
 	} {
 		t.Run(string(targets), func(t *testing.T) {
 			withFixture(t, func(f *fixture) {

@@ -104,7 +104,7 @@ func (r *rangeRules) add(p *proposal, address netip.Addr, network netip.Prefix) 
 	switch {
 	case conflict != "":
 		p.withheld[network] = fmt.Sprintf("%s %s", network, conflict)
-	case !isHostAddress(network.Addr()) || tenancy.IsBroad(network):
+	case !isHostAddress(network.Addr()) || isWiderThanPodNetwork(network):
 		p.withheld[network] = fmt.Sprintf("%s is not the network of a cluster", network)
 	case !isPermitted:
 		p.withheld[network] = fmt.Sprintf("%s is outside the manager's --auto-join-networks", network)
@@ -126,6 +126,11 @@ func (r *rangeRules) narrow(address netip.Addr, network netip.Prefix) (netip.Pre
 		}
 	}
 	return network, false
+}
+
+// isWiderThanPodNetwork is true only if a Node reports such a Pod CIDR, which could enclose a protected network.
+func isWiderThanPodNetwork(network netip.Prefix) bool {
+	return network.Bits() < networkAround(network.Addr(), 16, 56).Bits()
 }
 
 // isHostAddress is false for addresses such as those of NAT64, whose subnet leads to all IPv4 hosts.

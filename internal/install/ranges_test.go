@@ -89,7 +89,7 @@ func TestJoinWithholdsProtectedRanges(t *testing.T) {
 func TestJoinWithholdsProtectedPodNetworks(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.addNeighbors()
-		f.addNode("forged", []string{"0.0.0.0/0", "10.0.0.0/8", "10.244.3.0/24", "10.245.3.0/24"}, internalIP("10.1.2.3"))
+		f.addNode("forged", []string{"0.0.0.0/0", "10.0.0.0/8", "10.128.0.0/9", "10.244.0.0/15", "10.244.3.0/24", "10.245.3.0/24"}, internalIP("10.1.2.3"))
 
 		joined := f.join(JoinOptions{TenantOptions: TenantOptions{Name: "prod", TargetType: v1alpha1.TargetTypePod}})
 		if want := []string{"10.1.2.0/24", "10.245.0.0/16"}; !slices.Equal(joined.TargetCIDRs, want) {

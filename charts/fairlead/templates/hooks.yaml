@@ -78,6 +78,13 @@ so it comes after update-crds, which can refuse the upgrade.
   "name" "remove-proxies" "event" "pre-upgrade" "step" 1 "rules" (include "fairlead.disableProxiesRules" .)) }}
 {{- end }}
 
+{{- /* The deletion policy would refuse to remove Envoy only after Helm has changed everything else. */}}
+{{- $envoy := dig "metadata" "annotations" dict (lookup "apps/v1" "DaemonSet" "fairlead-hosts" "fairlead-envoy") }}
+{{- $isProtected := and (eq (get $envoy "meta.helm.sh/release-name") .Release.Name) (ne (get $envoy "fairlead.dev/allow-deletion") "true") }}
+{{- if and .Values.proxy.enabled (not .Values.envoy.enabled) $isProtected }}
+{{- fail "envoy.enabled=false stops Gateways and most Ingresses; to confirm, run: kubectl -n fairlead-hosts annotate daemonset fairlead-envoy fairlead.dev/allow-deletion=true" }}
+{{- end }}
+
 {{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
   "name" "uninstall-hub" "event" "pre-delete" "rules" (include "fairlead.uninstallHubRules" .)) }}
 {{- end }}
