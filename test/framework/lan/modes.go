@@ -10,14 +10,15 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// envoyGroup is an arbitrary group ID, by which firewall rules recognize Envoy's sockets.
-const envoyGroup = 4242
+// envoyGroup is the group in the manifests. Tunnels admit Envoy by it, and faults recognize Envoy's sockets.
+const envoyGroup = envoy.UserID
 
 // routeObjects takes a name and the address of a target. As with node ports, the health check uses another
 // port than the requests.
