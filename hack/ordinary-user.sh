@@ -23,7 +23,7 @@ CGO_ENABLED=0 go build -C "$(dirname "$0")/occupy" -o "$work/occupy" .
 
 listed=(go git make bash)
 # Every distribution has these. One test also uses systemd-analyze if it exists.
-basic=(awk cat cksum date dirname env false find grep head mkdir mktemp mv nice rm sed sh sleep sort
+basic=(awk cat cksum cp date dirname env false find grep head mkdir mktemp mv nice rm sed sh sha256sum sleep sort
   systemd-analyze tee touch true uname xargs)
 for program in "${listed[@]}" "${basic[@]}"; do
   if path=$(type -P "$program"); then
