@@ -76,7 +76,8 @@ func usersOfCertificates(routes []Attachment, ids map[CertificateID]bool) (users
 		forHost := func(v VirtualHost) bool { return isListed(v.Certificate) }
 		forListener := func(l RouteListener) bool { return slices.ContainsFunc(l.Certificates, isListed) }
 		forUnlisted := a.Route.Unlisted != nil && forHost(*a.Route.Unlisted)
-		if forUnlisted || ids[DefaultCertificateOf(a.Tenant)] || slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener) {
+		isNamed := forUnlisted || slices.ContainsFunc(a.Route.Hosts, forHost) || slices.ContainsFunc(a.Route.Listeners, forListener)
+		if isNamed || ids[DefaultCertificateOf(a.Tenant)] {
 			users = append(users, a)
 		}
 	}
