@@ -287,7 +287,7 @@ long:
   needs: [cluster-images, cilium, curl]
   packages: [test/cluster]
   tests: TestCilium
-  covers: [internal/dataplane/host/ebpf, internal/dataplane/host/hostports, hack/thirdparty/cilium]
+  covers: [internal/dataplane/host/ebpf, internal/dataplane/host/hostaddr, internal/dataplane/host/hostports, hack/thirdparty/cilium]
 - name: ipv6
   about: A node without an IPv4 address
   needs: [cluster-images, curl]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"sync"
 )
 
@@ -16,15 +17,18 @@ const (
 	CiliumWithKubeProxy CiliumMode = "cilium"
 	// CiliumEBPF replaces kube-proxy, and routes and masquerades with eBPF.
 	CiliumEBPF CiliumMode = "cilium-ebpf"
+	// CiliumDualStack is like CiliumEBPF, but also handles IPv6, which the other modes do not.
+	CiliumDualStack CiliumMode = "cilium-dual-stack"
 )
 
-// InstallCilium replaces the bridge plugin with Cilium from `make cilium`, with VXLAN and IPv4 only.
+// InstallCilium replaces the bridge plugin with Cilium from `make cilium`, with VXLAN.
 // The cluster must not have had Pods outside the host's network. Afterward, its Pods are no longer
 // routable from other clusters. A second call can switch from CiliumWithKubeProxy to CiliumEBPF.
 func (p *Namespaces) InstallCilium(ctx context.Context, c *Cluster, mode CiliumMode) error {
-	if mode != CiliumWithKubeProxy && mode != CiliumEBPF {
-		return fmt.Errorf("unknown network plugin %q: want %s or %s", mode, CiliumWithKubeProxy, CiliumEBPF)
+	if mode != CiliumWithKubeProxy && mode != CiliumEBPF && mode != CiliumDualStack {
+		return fmt.Errorf("unknown network plugin %q: want %s, %s or %s", mode, CiliumWithKubeProxy, CiliumEBPF, CiliumDualStack)
 	}
+	replacesKubeProxy := mode != CiliumWithKubeProxy
 	administer := func(script string, args ...any) (string, error) {
 		return Run(ctx, p.client, "", "env", "-C", p.root, "KUBECONFIG="+c.Kubeconfig,
 			"bash", "-eo", "pipefail", "-c", fmt.Sprintf(script, args...))
@@ -32,23 +36,28 @@ func (p *Namespaces) InstallCilium(ctx context.Context, c *Cluster, mode CiliumM
 
 	config, err := administer(`kubectl apply --server-side -f bin/cilium/crd >&2
 		helm template cilium bin/cilium/chart --namespace kube-system --show-only templates/cilium-configmap.yaml \
-			--values test/cluster/testdata/cilium/values.yaml --set kubeProxyReplacement=%[1]t,bpf.masquerade=%[1]t |
-			kubectl apply -f - -o json`, mode == CiliumEBPF)
+			--values test/cluster/testdata/cilium/values.yaml --set kubeProxyReplacement=%[1]t,bpf.masquerade=%[1]t,ipv6.enabled=%[2]t |
+			kubectl apply -f - -o json`, replacesKubeProxy, mode == CiliumDualStack)
 	if err != nil {
 		return err
 	}
-	if mode == CiliumEBPF {
+	if replacesKubeProxy {
 		if _, err := administer("kubectl -n kube-system delete daemonset kube-proxy --cascade=foreground"); err != nil {
 			return err
 		}
 	}
 
 	install := func(node Host) error {
-		if _, err := administer(`kubectl patch node %s -p '{"spec": {"podCIDR": %q}}'`, node.Name(), node.(*host).podCIDR); err != nil {
+		podCIDRs := strconv.Quote(node.(*host).podCIDR)
+		if mode == CiliumDualStack {
+			podCIDRs += "," + strconv.Quote(node.(*host).podCIDR6)
+		}
+		const patch = `kubectl patch node %s -p '{"spec": {"podCIDR": %q, "podCIDRs": [%s]}}'`
+		if _, err := administer(patch, node.Name(), node.(*host).podCIDR, podCIDRs); err != nil {
 			return err
 		}
 		script := `"$0" install; "$0" stop; "$0" start`
-		if mode == CiliumEBPF {
+		if replacesKubeProxy {
 			script += `; "$0" remove_kube_proxy`
 		}
 		_, err := Run(ctx, node, config, "env", "KUBECONFIG="+c.Kubeconfig, "sh", "-ec", script, p.ciliumScript())

@@ -8,7 +8,8 @@ import (
 
 // LocalAddresses holds the addresses that a host delivers to itself. It is immutable.
 type LocalAddresses struct {
-	// IPs holds single addresses. The value is false for those on the loopback interface.
+	// IPs holds single addresses. The value is false for those on the interfaces to which proxies add
+	// addresses, such as lo.
 	IPs    map[netip.Addr]bool
 	Ranges []netip.Prefix
 	// NodeIPs lists the addresses that receive the node ports of external load balancers.

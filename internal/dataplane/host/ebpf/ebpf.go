@@ -19,9 +19,6 @@ const (
 	calicoInterface = "bpfin.cali"
 )
 
-// HasCilium reports whether the host runs Cilium, with or without kube-proxy.
-func HasCilium() (bool, error) { return hasAnyInterface(ciliumInterface) }
-
 func hasAnyInterface(names ...string) (bool, error) {
 	for _, name := range names {
 		_, err := netlink.LinkByName(name)

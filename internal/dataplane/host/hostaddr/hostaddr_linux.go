@@ -48,7 +48,11 @@ func (o Owner) List() (map[netip.Addr]bool, error) {
 
 // Added is like Owner.List, but the map value is true if any of a proxy's data planes added the address.
 func Added() (map[netip.Addr]bool, error) {
-	return list(HTTPOwner(), BuiltinOwner(), NFTablesOwner(netfilter.MainTable))
+	return list(dataPlaneOwners()...)
+}
+
+func dataPlaneOwners() []Owner {
+	return []Owner{HTTPOwner(), BuiltinOwner(), NFTablesOwner(netfilter.MainTable)}
 }
 
 func list(owners ...Owner) (map[netip.Addr]bool, error) {
@@ -68,8 +72,13 @@ func list(owners ...Owner) (map[netip.Addr]bool, error) {
 }
 
 func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
+	ipv6Index, err := ipv6Interface()
+	if err != nil {
+		return nil, err
+	}
+
 	out := map[netip.Addr]bool{}
-	err := c.Dump(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg), nil, unix.SizeofIfAddrmsg, func(head []byte, attrs nl.Attrs) error {
+	err = c.Dump(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg), nil, unix.SizeofIfAddrmsg, func(head []byte, attrs nl.Attrs) error {
 		local, address := netip.Addr{}, netip.Addr{}
 		var owner Owner
 		for t, v := range attrs.All() {
@@ -87,8 +96,9 @@ func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
 		if local.IsValid() { // On a point-to-point link, IFA_ADDRESS is the peer's address.
 			address = local
 		}
-		onLoopback := binary.NativeEndian.Uint32(head[4:]) == loopback
-		out[address] = out[address] || onLoopback && slices.Contains(owners, owner)
+		index := binary.NativeEndian.Uint32(head[4:])
+		isAdded := (index == loopback || index == ipv6Index) && slices.Contains(owners, owner)
+		out[address] = out[address] || isAdded
 		return nil
 	})
 	if err != nil {
@@ -97,23 +107,44 @@ func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
 	return out, nil
 }
 
-// Add adds an address to lo. It returns nil if the address already exists.
+// Add adds an address to the host. It returns nil if the address already exists.
 func (o Owner) Add(a netip.Addr) error {
-	if err := o.change(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, a); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("adding address %s to interface lo: %w", a, err)
+	index, err := interfaceFor(a)
+	if err != nil {
+		return err
 	}
-	return nil
+
+	err = o.change(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, index, a)
+	switch {
+	case err == nil, errors.Is(err, unix.EEXIST):
+		return nil
+	case index != loopback && errors.Is(err, unix.EACCES):
+		return fmt.Errorf("interface %[1]s has IPv6 disabled, and on lo, Cilium would serve node ports on %[2]s; "+
+			"set net.ipv6.conf.%[1]s.disable_ipv6=0", ciliumInterface, a)
+	}
+	return fmt.Errorf("adding address %s to interface %s: %w", a, interfaceName(index), err)
 }
 
-// Remove removes an address from lo. It returns nil if the address does not exist.
+// Remove undoes Add. It returns nil if the address does not exist.
 func (o Owner) Remove(a netip.Addr) error {
-	if err := o.change(unix.RTM_DELADDR, 0, a); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("removing address %s from interface lo: %w", a, err)
+	index, err := interfaceFor(a)
+	if err != nil {
+		return err
+	}
+	if index != loopback {
+		err = o.removeFrom(index, a)
+	}
+	return errors.Join(err, o.removeFrom(loopback, a)) // The address may have been added before Cilium started.
+}
+
+func (o Owner) removeFrom(index uint32, a netip.Addr) error {
+	if err := o.change(unix.RTM_DELADDR, 0, index, a); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
+		return fmt.Errorf("removing address %s from interface %s: %w", a, interfaceName(index), err)
 	}
 	return nil
 }
 
-func (o Owner) change(msgType, flags uint16, a netip.Addr) error {
+func (o Owner) change(msgType, flags uint16, index uint32, a netip.Addr) error {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return err
@@ -124,9 +155,9 @@ func (o Owner) change(msgType, flags uint16, a netip.Addr) error {
 	if a.Is4() {
 		head[3] = ipv4Scope
 	} else {
-		head[0], head[2] = unix.AF_INET6, unix.IFA_F_NODAD // lo needs no duplicate address detection.
+		head[0], head[2] = unix.AF_INET6, unix.IFA_F_NODAD // The interface has no neighbors.
 	}
-	binary.NativeEndian.PutUint32(head[4:], loopback)
+	binary.NativeEndian.PutUint32(head[4:], index)
 	var attrs nl.Attrs
 	attrs.Bytes(unix.IFA_LOCAL, a.AsSlice())
 	attrs.Bytes(unix.IFA_ADDRESS, a.AsSlice())

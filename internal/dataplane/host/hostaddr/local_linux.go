@@ -15,6 +15,10 @@ import (
 // which also has the ranges that are not assigned to an interface.
 func Local() (lb.LocalAddresses, error) {
 	out := lb.LocalAddresses{IPs: map[netip.Addr]bool{}}
+	ipv6Index, err := ipv6Interface()
+	if err != nil {
+		return out, err
+	}
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return out, err
@@ -33,7 +37,8 @@ func Local() (lb.LocalAddresses, error) {
 				case unix.RTA_DST:
 					a, _ = netip.AddrFromSlice(v)
 				case unix.RTA_OIF:
-					external = binary.NativeEndian.Uint32(v) != loopback
+					index := binary.NativeEndian.Uint32(v)
+					external = index != loopback && index != ipv6Index
 				}
 			}
 			if p := netip.PrefixFrom(a, int(head[prefixLength])); p.IsSingleIP() {

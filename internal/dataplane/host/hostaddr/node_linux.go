@@ -22,7 +22,7 @@ func NodeIPs() ([]netip.Addr, error) {
 	}
 	usable := map[int]bool{}
 	for _, i := range interfaces {
-		usable[i.Index] = i.Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp
+		usable[i.Index] = i.Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp && i.Name != ciliumInterface
 	}
 
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)

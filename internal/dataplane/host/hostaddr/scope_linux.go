@@ -4,9 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/host/ebpf"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -16,6 +15,38 @@ import (
 // With global scope, the kernel uses it as the source on interfaces without an address, such as Calico's.
 // With any scope up to host, Cilium serves node ports and hostPorts on it, before netfilter can refuse them.
 const ipv4Scope = unix.RT_SCOPE_NOWHERE
+
+// ciliumInterface has the added IPv6 addresses, whose scope cannot be chosen, if the host runs Cilium.
+//
+// Cilium takes the addresses of lo, of dummy interfaces and of the interfaces that it attaches to for the
+// node's own. This one, the peer of cilium_host, is none of those.
+const ciliumInterface = "cilium_net"
+
+// ipv6Interface returns the index of the interface for added IPv6 addresses.
+func ipv6Interface() (uint32, error) {
+	link, err := netlink.LinkByName(ciliumInterface)
+	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		return loopback, nil
+	}
+	if err != nil {
+		return 0, fmt.Errorf("looking up interface %s: %w", ciliumInterface, err)
+	}
+	return uint32(link.Attrs().Index), nil
+}
+
+func interfaceFor(a netip.Addr) (uint32, error) {
+	if a.Is4() {
+		return loopback, nil
+	}
+	return ipv6Interface()
+}
+
+func interfaceName(index uint32) string {
+	if index == loopback {
+		return "lo"
+	}
+	return ciliumInterface
+}
 
 func loopbackAddresses(family int) ([]netlink.Addr, error) {
 	return netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}, family)
@@ -30,7 +61,7 @@ func CorrectScopes() error {
 	}
 
 	var errs []error
-	for _, owner := range []Owner{HTTPOwner(), BuiltinOwner(), NFTablesOwner(netfilter.MainTable)} {
+	for _, owner := range dataPlaneOwners() {
 		owned, err := owner.List()
 		if err != nil {
 			return err
@@ -45,36 +76,35 @@ func CorrectScopes() error {
 	return errors.Join(errs...)
 }
 
-// placeholder is in the discard-only range of RFC 6666, which is the lowest that Cilium considers private.
-func placeholder() netip.Addr { return netip.MustParseAddr("100::fa") }
-
-func placeholderOwner() Owner { return OwnerOf("placeholder") }
-
-// AddPlaceholder keeps Cilium's node ports off the added IPv6 addresses, whose scope cannot be chosen. Cilium
-// serves them on one address of lo, and prefers the lowest private one. AddPlaceholder does nothing without
-// Cilium, or if lo has an address of the host, which may need those node ports.
-func AddPlaceholder() error {
-	if hasCilium, err := ebpf.HasCilium(); !hasCilium {
+// HideFromCilium moves the data planes' IPv6 addresses that were added before Cilium started. Sockets outlast
+// the move. An address that cannot be moved is removed, because it would expose the node ports.
+func HideFromCilium() error {
+	index, err := ipv6Interface()
+	if err != nil || index == loopback {
 		return err
 	}
 	addresses, err := loopbackAddresses(unix.AF_INET6)
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) { // The next call finds the others.
 		return fmt.Errorf("listing addresses: %w", err)
 	}
+	if !slices.ContainsFunc(addresses, mayBeAdded) {
+		return nil
+	}
 
-	for _, a := range addresses {
-		if a.IP.IsGlobalUnicast() && a.Flags&unix.IFA_F_DEPRECATED == 0 { // All added addresses are deprecated.
-			return nil
+	var errs []error
+	for _, owner := range dataPlaneOwners() {
+		owned, err := owner.List()
+		if err != nil {
+			return err
+		}
+		for _, address := range addresses {
+			if a, _ := netip.AddrFromSlice(address.IP); owned[a] {
+				errs = append(errs, owner.Add(a), owner.removeFrom(loopback, a))
+			}
 		}
 	}
-	return placeholderOwner().Add(placeholder())
+	return errors.Join(errs...)
 }
 
-// RemovePlaceholder undoes AddPlaceholder.
-func RemovePlaceholder() error {
-	owned, err := placeholderOwner().List()
-	if !owned[placeholder()] {
-		return err
-	}
-	return placeholderOwner().Remove(placeholder())
-}
+// mayBeAdded is true for all IPv6 addresses that Owner.Add has added.
+func mayBeAdded(a netlink.Addr) bool { return a.Flags&unix.IFA_F_DEPRECATED != 0 }

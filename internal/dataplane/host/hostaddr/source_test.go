@@ -3,6 +3,7 @@
 package hostaddr_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -83,24 +84,62 @@ func TestCorrectScopesKeepsAddressAndOwner(t *testing.T) {
 	})
 }
 
-func TestPlaceholderIsAddedOnlyForCilium(t *testing.T) {
-	node := newCalicoNode(t)
-	expect := func(when string, do func() error, want bool) {
-		t.Helper()
-		mustDo(t, node, do)
-		all, err := node.Addresses()
-		if err != nil || slices.Contains(all, netip.MustParseAddr("100::fa")) != want {
-			t.Errorf("%s: got %v, %v, want the placeholder: %t", when, all, err, want)
-		}
+// expectInterfaces checks which interfaces have an address.
+func expectInterfaces(t *testing.T, node *netns.Namespace, a netip.Addr, want ...string) {
+	t.Helper()
+	var out []byte
+	mustDo(t, node, func() (err error) {
+		out, err = exec.CommandContext(t.Context(), "ip", "-oneline", "address", "show", "to", a.String()).Output()
+		return err
+	})
+
+	var got []string
+	for line := range strings.Lines(string(out)) {
+		got = append(got, strings.Fields(line)[1])
 	}
-	mustDo(t, node, func() error { return hostaddr.HTTPOwner().Add(netip.MustParseAddr("fd09::7")) })
-	expect("without Cilium", hostaddr.AddPlaceholder, false)
+	if !slices.Equal(got, want) {
+		t.Errorf("%s is on the interfaces %v, want %v", a, got, want)
+	}
+}
 
-	node.Bridge("cilium_host")
-	expect("with Cilium", hostaddr.AddPlaceholder, true)
-	expectNodeAsSource(t, node)
-	expect("after the removal", hostaddr.RemovePlaceholder, false)
+func TestIPv6AddressesAvoidLoopbackWithCilium(t *testing.T) {
+	node, owner := newCalicoNode(t), hostaddr.HTTPOwner()
+	early, late, hosts := netip.MustParseAddr("fd09::7"), netip.MustParseAddr("fd09::8"), netip.MustParseAddr("2001:db8::1")
+	node.Address("lo", hosts.String()+"/128")
+	mustDo(t, node, func() error { return owner.Add(early) })
+	mustDo(t, node, hostaddr.HideFromCilium)
+	expectInterfaces(t, node, early, "lo")
 
-	node.Address("lo", "2001:db8::1/128")
-	expect("with a node address on lo", hostaddr.AddPlaceholder, false)
+	node.Link("cilium_host", node, "cilium_net")
+	mustDo(t, node, func() error { return owner.Add(late) })
+	expectInterfaces(t, node, late, "cilium_net")
+	mustDo(t, node, hostaddr.HideFromCilium)
+	expectInterfaces(t, node, hosts, "lo")
+
+	for _, a := range []netip.Addr{early, late} {
+		expectInterfaces(t, node, a, "cilium_net")
+		mustDo(t, node, func() error {
+			owned, listErr := owner.List()
+			local, localErr := hostaddr.Local()
+			nodeIPs, nodeErr := hostaddr.NodeIPs()
+			if !owned[a] || local.IPs[a] || slices.Contains(nodeIPs, a) {
+				t.Errorf("%s counts as the node's: owned %v, local %v, node IPs %v", a, owned, local.IPs, nodeIPs)
+			}
+			return errors.Join(listErr, localErr, nodeErr, owner.Remove(a))
+		})
+		expectInterfaces(t, node, a)
+	}
+}
+
+func TestAddressThatCannotBeHiddenFromCiliumIsRemoved(t *testing.T) {
+	node, a := newCalicoNode(t), netip.MustParseAddr("fd09::7")
+	mustDo(t, node, func() error { return hostaddr.HTTPOwner().Add(a) })
+	node.Link("cilium_host", node, "cilium_net")
+	node.Sysctl("ipv6/conf/cilium_net/disable_ipv6", "1")
+
+	err := node.Do(hostaddr.HideFromCilium)
+	if err == nil || !strings.Contains(err.Error(), "disable_ipv6=0") {
+		t.Errorf("got the error %v, want one that names the sysctl", err)
+	}
+	expectInterfaces(t, node, a)
 }

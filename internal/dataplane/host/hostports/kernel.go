@@ -278,7 +278,7 @@ func purge(name string) error {
 		}
 	}
 
-	return errors.Join(hostaddr.RemovePlaceholder(), k.purgeTables())
+	return k.purgeTables()
 }
 
 func (k *kernel) purgeTables() error {

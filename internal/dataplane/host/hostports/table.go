@@ -267,11 +267,6 @@ func (t *Table) AddAddress(owner hostaddr.Owner, a netip.Addr) error {
 	if err := t.closeAddress(a); err != nil {
 		return err
 	}
-	if a.Is6() && !t.hasIPv6Address() {
-		if err := hostaddr.AddPlaceholder(); err != nil {
-			return err
-		}
-	}
 	if err := owner.Add(a); err != nil {
 		return err
 	}
@@ -409,6 +404,9 @@ func (t *Table) load() error {
 
 	if err := hostaddr.CorrectScopes(); err != nil {
 		t.o.Logger.Warn("failed to correct the scope of the added addresses", "err", err)
+	}
+	if err := hostaddr.HideFromCilium(); err != nil {
+		t.o.Logger.Warn("failed to hide the added addresses from Cilium", "err", err)
 	}
 	added, err := hostaddr.Added()
 	if err != nil {
@@ -614,8 +612,8 @@ func (t *Table) restoreAddresses() error {
 	}
 
 	var failed error
-	if t.hasIPv6Address() { // Cilium may have been installed since the address was added.
-		failed = hostaddr.AddPlaceholder()
+	if t.hasIPv6Address() { // Cilium may have started since the address was added.
+		failed = hostaddr.HideFromCilium()
 	}
 	for a, owner := range t.owners {
 		if _, present := host[a]; present {
