@@ -319,6 +319,7 @@ func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDisco
 	ctx := grpcStream.Context()
 	err := s.identify(ctx, current)
 	if err == nil {
+		s.checkGroup(ctx, current)
 		go s.followDraining(ctx, current)
 		err = s.followUntilHung(ctx, current)
 	}

@@ -42,6 +42,8 @@ type session struct {
 	selfSigned func() (keyPair, error)
 	// collectorRejection is Envoy's objection to the collector's cluster, or "".
 	collectorRejection string
+	// tunnelRefusal says why this Envoy cannot use tunnels, or is "".
+	tunnelRefusal string
 
 	connected  time.Time
 	supervised bool
@@ -483,6 +485,13 @@ func (s *session) collectProblems(c *layer7.Config) (problems []lb.Problem) {
 				Object:  layer7.RouteRef(use.id.Tenant, b.source.Route),
 				Reason:  "Invalid",
 				Message: "Envoy rejected the CA bundle or the client certificate for a backend; replace it",
+			})
+		}
+		if b.source.Tunneled && b.source.Route != "" && s.tunnelRefusal != "" {
+			report(lb.Problem{
+				Object:  layer7.RouteRef(use.id.Tenant, b.source.Route),
+				Reason:  "DataplaneUnavailable",
+				Message: s.tunnelRefusal,
 			})
 		}
 	}
