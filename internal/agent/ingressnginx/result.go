@@ -22,11 +22,12 @@ type Result struct {
 	translation *translation
 }
 
-// SelectsClients reports whether only some clients may reach the backends of the Ingress, also because of a
-// neighbor's client CA. It does not read in.Prepared, whose backends depend on the result.
+// SelectsClients reports whether only some requests may reach the backends of the Ingress, also because of a
+// snippet or a neighbor's client CA. It does not read in.Prepared, whose backends depend on the result.
 func (in Input) SelectsClients() bool {
 	s := in.parseSettings()
-	return routespec.SelectsClients(*s.intendedRule()) || len(in.Neighbors.clientAuth) > 0
+	deniesSome := s.deniesLocations() && !s.rejected
+	return routespec.SelectsClients(*s.intendedRule()) || deniesSome || len(in.Neighbors.clientAuth) > 0
 }
 
 // Translate converts an Ingress to the virtual hosts of its Route.

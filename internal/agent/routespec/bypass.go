@@ -3,6 +3,8 @@ package routespec
 // Only the proxies enforce access restrictions, but a node port accepts every host that reaches the Nodes.
 
 import (
+	"strings"
+
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -10,7 +12,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"strings"
 )
 
 // ExcludesSources reports whether an allow list excludes any client. That of cert-manager's solvers does not.
@@ -26,6 +27,15 @@ func SelectsClients(rule v1alpha1.RouteRule) bool {
 	return translate.Restricted(&rule) && !translate.RefusesAll(&rule)
 }
 
+// Recipients returns the names of the backends that get the requests of rule, or copies of them.
+func Recipients(rule *v1alpha1.RouteRule) []string {
+	names := Destinations(rule)
+	for _, mirror := range rule.Mirrors {
+		names = append(names, mirror.Backend)
+	}
+	return names
+}
+
 // ChallengeSolvers returns the names of the backends that hosts use only for HTTP-01 challenges. Their answers
 // are public, and cert-manager gives them a Service of type NodePort, so that node port bypasses nothing.
 func ChallengeSolvers(hosts []v1alpha1.VirtualHost) sets.Set[string] {
@@ -37,7 +47,7 @@ func ChallengeSolvers(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 			if isLiteral && strings.HasPrefix(rule.Path.Value, lb.ACMEChallengePath) && !rewrites {
 				solvers.Insert(Destinations(&rule)...)
 			} else {
-				others.Insert(Destinations(&rule)...)
+				others.Insert(Recipients(&rule)...)
 			}
 		}
 	}

@@ -64,14 +64,20 @@ func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePor
 
 // RefuseNodePort returns why a port of s cannot be the backend of a restricted route, or nil. targetType applies
 // unless s has an annotation. Call it before Resolve, which would open a node port.
-func RefuseNodePort(tenant *v1alpha1.Tenant, s *v1.Service, port v1.ServicePort, targetType v1alpha1.TargetType) *diagnostic.Problem {
+func RefuseNodePort(tenant *v1alpha1.Tenant, s *v1.Service, port v1.ServicePort, targetType v1alpha1.TargetType) []diagnostic.Problem {
 	if tenant.Spec.NodePortBypass != v1alpha1.NodePortBypassRefuse || s.Spec.Type == v1.ServiceTypeExternalName {
 		return nil
 	}
-	targetType, _ = podtargets.TargetType(s, targetType, nil)
+	targetType, ignored := podtargets.TargetType(s, targetType, nil)
 	if targetType == v1alpha1.TargetTypePod && port.NodePort == 0 {
 		return nil
 	}
-	return diagnostic.Problemf(feedback.ReasonNodePortBypass, "Service %s gets no traffic because a node port would bypass authentication "+
+
+	refusal := diagnostic.Problemf(feedback.ReasonNodePortBypass, "Service %s gets no traffic because a node port would bypass authentication "+
 		"and source ranges, which this cluster forbids; use a ClusterIP Service with %s=Pod or with join --tunnel", s.Name, v1alpha1.AnnotationTargetType)
+	problems := []diagnostic.Problem{*refusal}
+	for _, p := range ignored { // Resolve does not run to report them, and a misspelled target type may be the cause.
+		problems = append(problems, *diagnostic.Problemf(p.Reason, "Service %s: %s", s.Name, p.Message))
+	}
+	return problems
 }

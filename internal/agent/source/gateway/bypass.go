@@ -34,7 +34,7 @@ func (b *binding) refuseNodePorts() {
 
 		used.port = &servicePort{id: shared.id, service: shared.service, port: shared.port, routes: sets.New[*route](), refused: true}
 		used.port.resolved = true
-		used.port.Problems = []diagnostic.Problem{*refusal}
+		used.port.Problems = refusal
 		b.backends[name] = used
 	}
 }
@@ -53,7 +53,7 @@ func (b *binding) protectedBackends(listeners []*listener) sets.Set[string] {
 	for _, host := range b.hosts {
 		for _, rule := range host.Rules {
 			if protectsAll || routespec.SelectsClients(rule) {
-				names.Insert(routespec.Destinations(&rule)...)
+				names.Insert(routespec.Recipients(&rule)...)
 			}
 		}
 	}

@@ -106,3 +106,22 @@ func TestTenantCanRefuseNodePortBypass(t *testing.T) {
 		}
 	})
 }
+
+func TestNodePortBypassCoversMirror(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.create(&v1.Service{}, "other", `{metadata: {annotations: {fairlead.dev/target-type: Pod}},
+  spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}}`)
+		s.create(&discoveryv1.EndpointSlice{}, "other", otherEndpoints)
+		const mirror = `{type: RequestMirror, requestMirror: {backendRef: {name: web, port: 80}}}`
+		s.patch(s.route, `spec: {rules: [{filters: [`+mirror+`], `+otherBackend+`}]}`)
+		s.createPolicy("office", onRoute, officeOnly)
+		s.advance(time.Minute)
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "node port of Service shop/web;")
+
+		s.changeSettings(func(settings *fakeSettings) { settings.tenant.NodePortBypass = v1alpha1.NodePortBypassRefuse })
+		s.advance(time.Minute)
+		// A mirror does not affect the responses, so the route stays programmed.
+		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "Service web gets no traffic")
+	})
+}

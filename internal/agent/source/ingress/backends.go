@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/model/diagnostic"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -63,13 +62,12 @@ func (b *builder) checkPods(backends []v1alpha1.RouteBackend) {
 	b.problems = append(b.problems, noReadyPods(b.podless))
 }
 
-// reportNodePortBypass warns if clients can avoid the restrictions of t. backends is from resolveBackends.
-func (b *builder) reportNodePortBypass(t *ingressnginx.Result, backends []v1alpha1.RouteBackend) {
+// reportNodePortBypass warns if clients can avoid the restrictions in front of backends.
+func (b *builder) reportNodePortBypass(backends []v1alpha1.RouteBackend) {
 	services := sets.New[string]()
 	for _, backend := range backends {
-		hasNodePort := backend.NodePort || b.ownNodePorts.Has(backend.Name)
-		if hasNodePort && b.protected.Has(backend.Name) {
-			services.Insert(t.Services[backend.Name].Name)
+		if service, hasNodePort := b.nodePortServices[backend.Name]; hasNodePort && b.protected.Has(backend.Name) {
+			services.Insert(service)
 		}
 	}
 	if warning := routespec.NodePortBypass(services); warning != nil {
@@ -120,15 +118,17 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 
 // resolve returns the targets for the named backend. It has none if its node port would be a forbidden bypass.
 func (b *builder) resolve(ctx context.Context, name string, request routing.Request) (routing.Targets, error) {
-	if request.Port.NodePort != 0 {
-		b.ownNodePorts.Insert(name)
-	}
 	if b.protected.Has(name) {
 		if refusal := routing.RefuseNodePort(b.Defaults.Tenant(), request.Service, request.Port, request.TargetType); refusal != nil {
-			return routing.Targets{Problems: []diagnostic.Problem{*refusal}}, nil
+			return routing.Targets{Problems: refusal}, nil
 		}
 	}
-	return b.resolver.Resolve(ctx, request)
+
+	targets, err := b.resolver.Resolve(ctx, request)
+	if targets.Backend.NodePort || request.Port.NodePort != 0 {
+		b.nodePortServices[name] = request.Service.Name
+	}
+	return targets, err
 }
 
 // findPort returns the port that ref selects in svc, which may be nil, or else the cause and fix.

@@ -24,6 +24,7 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 	}{
 		{"allow list", allowList, "10.0.0.0/8", v1.ServiceTypeClusterIP, "NodePort", true},
 		{"authenticator", "auth-url", "http://sso.shop.svc:81/", v1.ServiceTypeClusterIP, "NodePort", true},
+		{"denied path", "server-snippet", "location /admin { deny all; }", v1.ServiceTypeClusterIP, "NodePort", true},
 		{"own node port", allowList, "10.0.0.0/8", v1.ServiceTypeNodePort, "NodePort", true},
 		{"own node port with Pod targets", allowList, "10.0.0.0/8", v1.ServiceTypeNodePort, "Pod", true},
 		{"Pod targets", allowList, "10.0.0.0/8", v1.ServiceTypeClusterIP, "Pod", false},
@@ -125,6 +126,7 @@ func TestRefusalCoversFallbackAndMirror(t *testing.T) {
 				f.start()
 				f.advance(time.Minute)
 				wantCount[*v1.Service](f, f.tenant, 2) // The second is the companion.
+				f.wantWarning(ing, "NodePortBypass", "node port of Service web")
 
 				f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
 				f.advance(time.Minute)
@@ -132,4 +134,36 @@ func TestRefusalCoversFallbackAndMirror(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRefusalNamesMisspelledTargetType(t *testing.T) {
+	run(t, func(f *fixture) {
+		web := newService("web", 80)
+		web.Annotations = map[string]string{v1alpha1.AnnotationTargetType: "pod"}
+		ing := withSetting(newIngress("cart", "/"), "allowlist-source-range", "10.0.0.0/8")
+		f.create(web, newEndpoints())
+		f.start()
+		f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
+		f.create(ing)
+		f.advance(time.Minute)
+
+		f.wantWarning(ing, clusterv1.ReasonInvalid, `unknown target type "pod"`)
+	})
+}
+
+func TestRefusalCoversPathThatSnippetDenies(t *testing.T) {
+	run(t, func(f *fixture) {
+		web := newService("web", 80)
+		web.Spec.Type = v1.ServiceTypeClusterIP
+		ing := withSetting(newIngress("cart", "/"), "server-snippet", "location /admin { deny all; }")
+		f.create(web, newEndpoints(), ing)
+		f.start()
+		f.advance(time.Minute)
+		wantCount[*v1.Service](f, f.tenant, 2) // The second is the companion.
+
+		f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
+		f.advance(time.Minute)
+		wantCount[*v1.Service](f, f.tenant, 1)
+		f.wantWarning(ing, "NodePortBypass", "Service web gets no traffic")
+	})
 }

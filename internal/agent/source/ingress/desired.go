@@ -50,8 +50,8 @@ type builder struct {
 	companions, podSets sets.Set[string]
 	// protected names the backends that only some clients may reach.
 	protected sets.Set[string]
-	// ownNodePorts names the backends whose Service has a node port, even if the proxies do not use it.
-	ownNodePorts sets.Set[string]
+	// nodePortServices holds the Service of each backend that has a node port, even if the proxies do not use it.
+	nodePortServices map[string]string
 	// edit describes the change from route to the desired Route. It is zero if there is none.
 	edit routespec.Edit
 	// served is true if the Ingress gets a Route.
@@ -130,8 +130,8 @@ func (r *adapter) newBuilder(
 		companions: sets.New[string](),
 		podSets:    sets.New[string](),
 
-		ownNodePorts: sets.New[string](),
-		nodePorts:    map[int32]*syncer.NodePort{},
+		nodePortServices: map[string]string{},
+		nodePorts:        map[int32]*syncer.NodePort{},
 	}
 	if r.owns(ing, current) {
 		b.route = current
@@ -304,7 +304,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	b.checkPods(route.Spec.Backends)
-	b.reportNodePortBypass(t, route.Spec.Backends)
+	b.reportNodePortBypass(slices.Concat(route.Spec.Backends, in.Prepared.Backends))
 	route.Spec.Backends = append(route.Spec.Backends, t.BorrowedBackends(mainRoute)...)
 	route.Spec.Backends = append(route.Spec.Backends, in.Prepared.Backends...)
 	b.gateNodePorts(ctx, route.Spec.Backends)
