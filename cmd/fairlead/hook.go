@@ -62,7 +62,7 @@ func (o *hookOptions) steps() []hookStep {
 		{"check-agent", "Fail if the agent's configuration has fields that this version does not know", agent, checkAgent},
 		{"update-crds", "Run check-hub, and apply the CRDs of this version", hub, o.updateCRDs},
 		{"uninstall-hub", "Fail if load balancers are in use; otherwise, delete all Tenants, classes, pools and proxies", hub, o.uninstallHub},
-		{"remove-proxies", "Delete the proxies' DaemonSet, and wait for its Pods", hub, removeProxies},
+		{"remove-proxies", "Delete the proxies' DaemonSet, wait for its Pods, and delete their namespace", hub, removeProxies},
 		{"uninstall-agent", "Fail if the agent serves Services, Ingresses or Gateways in this cluster; otherwise, stop it and clean up", agent, o.uninstallAgent},
 	}
 }

@@ -151,6 +151,33 @@ func InstallIngress(ctx context.Context, cfg *rest.Config) error {
 	return apply(ctx, cfg, objects)
 }
 
+// SecretsRole names the ClusterRole that lets the agent read Secrets, and its bindings.
+const SecretsRole = "fairlead-agent-secrets"
+
+// InstallIngressWithSecretsIn is like [InstallIngress], but binds [SecretsRole] only in some namespaces, which
+// must exist. It does not remove other bindings.
+func InstallIngressWithSecretsIn(ctx context.Context, cfg *rest.Config, namespaces []string) error {
+	objects, err := Ingress()
+	if err != nil {
+		return err
+	}
+
+	var limited []*unstructured.Unstructured
+	for _, o := range objects {
+		if o.GetKind() != "ClusterRoleBinding" || o.GetName() != SecretsRole {
+			limited = append(limited, o)
+			continue
+		}
+		for _, namespace := range namespaces {
+			binding := o.DeepCopy()
+			binding.SetKind("RoleBinding")
+			binding.SetNamespace(namespace)
+			limited = append(limited, binding)
+		}
+	}
+	return apply(ctx, cfg, limited)
+}
+
 // InstallTenant applies the objects from [Tenant].
 func InstallTenant(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tenant") }
 

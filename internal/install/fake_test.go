@@ -18,6 +18,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -120,7 +121,9 @@ func newFakeAPI(t *testing.T) *fakeAPI {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fakeAPI{t: t, version: "v1.32.0", store: fake.NewClientBuilder().WithScheme(scheme).Build()}
+	byName := func(o client.Object) []string { return []string{o.GetName()} }
+	store := fake.NewClientBuilder().WithScheme(scheme).WithIndex(&rbacv1.RoleBinding{}, "metadata.name", byName).Build()
+	return &fakeAPI{t: t, version: "v1.32.0", store: store}
 }
 
 func (a *fakeAPI) connect(host, uid string) *Cluster {

@@ -45,6 +45,9 @@ type JoinOptions struct {
 	Image string
 	// Ingress makes the agent serve Ingresses. An agent that already does so continues.
 	Ingress bool
+	// SecretNamespaces limits the Secrets that the agent can read. If it is nil, an installed agent keeps its
+	// setting. An empty list removes the limit.
+	SecretNamespaces []string
 	// DefaultController makes the agent serve Services without a class. If it is nil, an installed agent
 	// keeps its setting, and a new one serves them unless the cluster has another load balancer.
 	DefaultController *bool
@@ -55,7 +58,7 @@ type JoinOptions struct {
 	connectors bool
 }
 
-// AutomaticJoin limits a join whose result nobody reviews.
+// AutomaticJoin limits a join that the manager runs without an administrator's review.
 type AutomaticJoin struct {
 	// Networks contains all target ranges that the cluster can get.
 	Networks []netip.Prefix
@@ -129,6 +132,9 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	}
 	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
 		o.Ingress = true
+	}
+	if err := o.chooseSecretNamespaces(installed); err != nil {
+		return nil, err
 	}
 	if o.Ingress {
 		if err := cluster.CheckAgentFields(ctx); err != nil {
@@ -284,7 +290,7 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 		return err
 	}
 	if o.Ingress {
-		if err := rbac.InstallIngress(ctx, cluster.Config); err != nil {
+		if err := h.installIngress(ctx, cluster, o.SecretNamespaces); err != nil {
 			return err
 		}
 	}
@@ -324,6 +330,9 @@ func (h *Hub) agentDeployment(ctx context.Context, cluster *Cluster, o JoinOptio
 	container.Args = append(container.Args, "--tenant="+o.Name)
 	if o.Ingress {
 		container.Args = append(container.Args, ingressFlag)
+	}
+	if len(o.SecretNamespaces) > 0 {
+		container.Args = append(container.Args, secretNamespacesFlag+"="+strings.Join(o.SecretNamespaces, ","))
 	}
 	if o.connectors {
 		container.Args = append(container.Args, tunnelFlag)

@@ -2,7 +2,9 @@ package install
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -15,13 +17,32 @@ import (
 // deletionPolicy names the admission policy that refuses mistaken deletions, and its binding.
 const deletionPolicy = "fairlead-deletion"
 
-// allowDeletion overrides the deletion policy for one object.
-func (h *Hub) allowDeletion(ctx context.Context, o client.Object) error {
+// allowDeletion overrides the deletion policies for one object.
+func (c *Cluster) allowDeletion(ctx context.Context, o client.Object) error {
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}}}`, v1alpha1.AnnotationAllowDeletion)
-	if err := h.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
+	if err := c.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("allowing the deletion of %s: %w", o.GetName(), err)
 	}
 	return nil
+}
+
+// withoutProtection calls remove while o may be deleted. If that fails, it protects o again.
+func (h *Hub) withoutProtection(ctx context.Context, o client.Object, remove func() error) error {
+	if err := h.allowDeletion(ctx, o); err != nil {
+		return err
+	}
+	removeErr := remove()
+	if removeErr == nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // The failure may be a timeout.
+	defer cancel()
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}}}`, v1alpha1.AnnotationAllowDeletion)
+	if err := h.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
+		return errors.Join(removeErr, fmt.Errorf("removing the annotation %s from %s: %w", v1alpha1.AnnotationAllowDeletion, o.GetName(), err))
+	}
+	return removeErr
 }
 
 // waitUntilDeletable waits because the API server evaluates policies from its caches.

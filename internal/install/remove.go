@@ -497,7 +497,15 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 		objects = append(objects, o)
 	}
 
+	if err := h.removeSecretBindings(ctx, cluster, nil); err != nil {
+		return err
+	}
 	for _, o := range objects {
+		if o.GetName() == parametersCRD { // An admission policy protects it even without objects.
+			if err := cluster.allowDeletion(ctx, o); err != nil {
+				return err
+			}
+		}
 		if err := h.remove(ctx, cluster, o); err != nil {
 			return err
 		}
@@ -616,16 +624,23 @@ func proxyDaemonSet() *appsv1.DaemonSet {
 	return &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
 }
 
-// RemoveProxyPods deletes the proxies' DaemonSet and waits for its Pods. It also ends the deletion protection
-// of their namespace, which the chart deletes next.
+// RemoveProxyPods deletes the proxies' DaemonSet, waits for its Pods, and then deletes their namespace. That needs
+// an override of the deletion policy, which must not outlast a failed or reverted upgrade.
 func (h *Hub) RemoveProxyPods(ctx context.Context) error {
-	if err := h.allowDeletion(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.ProxyPodNamespace}}); err != nil {
-		return err
-	}
-	if err := h.waitUntilDeletable(ctx, proxyDaemonSet()); err != nil {
-		return err
-	}
-	return h.removeProxyDaemonSet(ctx)
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.ProxyPodNamespace}}
+	return h.withoutProtection(ctx, namespace, func() error {
+		if err := h.waitUntilDeletable(ctx, proxyDaemonSet()); err != nil {
+			return err
+		}
+		if err := h.removeProxyDaemonSet(ctx); err != nil {
+			return err
+		}
+		// Like Helm, this does not wait for Envoy to drain.
+		if err := h.Delete(ctx, namespace); client.IgnoreNotFound(err) != nil {
+			return fmt.Errorf("deleting namespace %s: %w", namespace.Name, err)
+		}
+		return nil
+	})
 }
 
 // removeProxyDaemonSet waits for the Pods, because a proxy cleans up its node when its DaemonSet is deleted,

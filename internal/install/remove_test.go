@@ -380,3 +380,24 @@ func TestWaitForProxyPodsNamesUnreachableProxy(t *testing.T) {
 			"run `kubectl -n fairlead-hosts delete pods --force --field-selector spec.nodeName=hub-2`")
 	})
 }
+
+func TestRemoveProxyPodsLeavesNoUnprotectedNamespace(t *testing.T) {
+	for name, finalizers := range map[string][]string{"success": nil, "timeout": {metav1.FinalizerDeleteDependents}} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				namespace, set := &corev1.Namespace{ObjectMeta: named("", v1alpha1.ProxyPodNamespace)}, proxyDaemonSet()
+				set.Finalizers = finalizers
+				f.hubAPI.add(namespace, set)
+
+				err := f.hub.RemoveProxyPods(f.ctx)
+
+				if exists := f.hubAPI.load(namespace); exists != (err != nil) || exists != (name == "timeout") {
+					f.Errorf("got the error %v, and the namespace exists: %t", err, exists)
+				}
+				if len(namespace.Annotations) > 0 {
+					f.Errorf("the namespace has the annotations %v", namespace.Annotations)
+				}
+			})
+		})
+	}
+}

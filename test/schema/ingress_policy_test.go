@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -31,6 +32,17 @@ func testParametersProtection(t *testing.T, h *hub) {
 		return admin.c.DeleteAllOf(ctx, o, client.DryRunAll)
 	})
 	kubetest.Must(t, admin.c.Delete(t.Context(), named))
+
+	definition := kubetest.Parse(t, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+		metadata: {name: ingressclassparameters.ingress.fairlead.dev}}`)
+	admin.delete(definition, denial)
+	annotate := func(value string) {
+		patch := `{"metadata":{"annotations":{"fairlead.dev/allow-deletion":` + value + `}}}`
+		kubetest.Must(t, admin.c.Patch(t.Context(), definition, client.RawPatch(types.MergePatchType, []byte(patch))))
+	}
+	annotate(`"true"`)
+	admin.delete(definition, "")
+	annotate("null")
 
 	implicit.Annotations = map[string]string{"fairlead.dev/allow-deletion": "true"}
 	kubetest.Must(t, admin.c.Update(t.Context(), implicit))

@@ -32,8 +32,8 @@
 
 {{- define "fairlead.disableProxiesRules" -}}
 {{ include "fairlead.removeProxiesRules" . }}
-# The hook ends the deletion protection of this namespace.
-- {apiGroups: [""], resources: [namespaces], resourceNames: [fairlead-hosts], verbs: [patch]}
+# The hook ends the deletion protection of this namespace, and deletes it.
+- {apiGroups: [""], resources: [namespaces], resourceNames: [fairlead-hosts], verbs: [patch, delete]}
 {{- end -}}
 
 {{- define "fairlead.uninstallHubRules" -}}
@@ -72,7 +72,7 @@
 Helm would delete the proxies' permissions before they have cleaned up their nodes. This step stops the traffic,
 so it comes after update-crds, which can refuse the upgrade.
 */}}
-{{- $proxies := lookup "apps/v1" "DaemonSet" "fairlead-hosts" "fairlead-proxy" }}
+{{- $proxies := lookup "v1" "Namespace" "" "fairlead-hosts" }}
 {{- if and (not .Values.proxy.enabled) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $proxies) .Release.Name) }}
 {{ include "fairlead.hook" (dict "root" . "values" .Values.manager "args" $args
   "name" "remove-proxies" "event" "pre-upgrade" "step" 1 "rules" (include "fairlead.disableProxiesRules" .)) }}

@@ -12,12 +12,27 @@ spec:
       apiVersions: ["*"]
       operations: [DELETE]
       resources: [ingressclassparameters]
+    # Deleting a CRD deletes its objects without admission.
+    - apiGroups: [apiextensions.k8s.io]
+      apiVersions: ["*"]
+      operations: [DELETE]
+      resources: [customresourcedefinitions]
+  matchConditions:
+  - name: not-exempt
+    expression: >-
+      !(has(oldObject.metadata.annotations) && 'fairlead.dev/allow-deletion' in oldObject.metadata.annotations &&
+      oldObject.metadata.annotations['fairlead.dev/allow-deletion'] == 'true')
   validations:
   # A request to delete a collection has no name, so resourceNames would miss it.
   - expression: >-
-      oldObject.metadata.name != 'fairlead' ||
-      (has(oldObject.metadata.annotations) && 'fairlead.dev/allow-deletion' in oldObject.metadata.annotations &&
-      oldObject.metadata.annotations['fairlead.dev/allow-deletion'] == 'true')
+      request.resource.resource != 'customresourcedefinitions' ||
+      oldObject.metadata.name != 'ingressclassparameters.ingress.fairlead.dev'
+    message: >-
+      deleting this CRD deletes all IngressClassParameters, which lifts their restrictions from all Ingresses of the class fairlead.
+      To delete it anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  - expression: >-
+      request.resource.resource != 'ingressclassparameters' || oldObject.metadata.name != 'fairlead'
     message: >-
       deleting these parameters lifts their restrictions from all Ingresses of the class fairlead.
       To delete them anyway, annotate them with fairlead.dev/allow-deletion=true

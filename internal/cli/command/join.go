@@ -123,6 +123,8 @@ A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how 
 	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes, unless they are protected)")
 	c.Flags().StringVar(&join.Image, "image", "", "the agent's image (default: the image of the hub's manager)")
 	c.Flags().BoolVar(&join.Ingress, "ingress", false, "also serve Ingresses, which lets the agent read the cluster's Secrets")
+	c.Flags().StringSliceVar(&join.SecretNamespaces, "secret-namespaces", nil,
+		`namespaces whose Secrets the agent can read; "" means all (default: as before, or at first all)`)
 	defaultController := c.Flags().Bool("default-controller", false,
 		"serve Services without spec.loadBalancerClass (default: as before, or at first only if the cluster has no other load balancer)")
 	c.PreRun = func(*cobra.Command, []string) {
