@@ -13,6 +13,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/traffic"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func TestLayer2(t *testing.T) {
@@ -60,8 +62,8 @@ func TestLayer2(t *testing.T) {
 			defer p.Hub.ResumeTraffic()
 		}
 		// A restarted proxy waits 10 seconds for the hub, and then yields to a peer that still follows it. Peers
-		// believe that they do for up to 12 seconds into an outage.
-		time.Sleep(3 * time.Second)
+		// believe that they do for 12 seconds after they have renewed their Lease.
+		e.waitForLeaseAge(3 * time.Second)
 		e.keepsConnections(routes, func() {
 			e.must(owner.Kill())
 			e.must(owner.Start())
@@ -163,4 +165,21 @@ func TestBGP(t *testing.T) {
 	})
 	e.must(e.API.Delete(e.ctx, named("web")))
 	e.must(e.WaitForPaths(e.ctx, 0))
+}
+
+// waitForLeaseAge waits until no proxy has renewed its Lease for the given time.
+func (e env) waitForLeaseAge(age time.Duration) {
+	e.t.Helper()
+	e.must(lan.Wait(e.ctx, "the Leases age", func() error {
+		for _, p := range e.Proxies {
+			lease := &coordinationv1.Lease{}
+			if err := e.API.Get(e.ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: p.Name()}, lease); err != nil {
+				return err
+			}
+			if elapsed := time.Since(lease.Spec.RenewTime.Time); elapsed < age {
+				return fmt.Errorf("%s renewed its Lease %s ago", p.Name(), elapsed)
+			}
+		}
+		return nil
+	}))
 }

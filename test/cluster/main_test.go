@@ -281,17 +281,10 @@ func (e env) patchTenant(name, spec, undo string) {
 // deleteWhenUnused runs kubectl delete once the hub's deletion protection allows it.
 func (e env) deleteWhenUnused(arguments string) {
 	e.t.Helper()
-	deadline := time.Now().Add(timeout) // The test's context has ended before its cleanup.
-	for {
+	e.eventually("the deletion is allowed", func() error {
 		_, err := shell(client, "export KUBECONFIG="+e.Kubeconfig+"; kubectl delete --ignore-not-found "+arguments)
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			e.t.Fatal(err)
-		}
-		time.Sleep(500 * time.Millisecond)
-	}
+		return err
+	})
 }
 
 // addressOf waits until a Service has an address, and returns it.

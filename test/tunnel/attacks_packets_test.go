@@ -331,8 +331,17 @@ func (r *rogue) attackDuringFlush(t *testing.T, from, to netip.AddrPort) {
 
 	// The rules match the interface's name, so after a change of that name only the repaired filter stops packets.
 	inject(t, r.proxy, lan.Fault{Cause: "ip link set fairlead-tunnel name open", Repair: "ip link set open name fairlead-tunnel"})
+	dropped := func() string {
+		return regexp.MustCompile(`dropped \d+`).FindString(shell(t, r.proxy, "tc -statistics qdisc show dev open ingress"))
+	}
+	before := dropped()
 	r.Outbound <- udp(from, to, "attack without rules")
-	time.Sleep(200 * time.Millisecond)
+	poll.Eventually(t, timeout, "the filter to drop the packet", func(context.Context) error {
+		if dropped() == before {
+			return fmt.Errorf("it still reports %q", before)
+		}
+		return nil
+	})
 
 	shell(t, r.proxy, "tc filter delete dev open ingress")
 	r.Outbound <- udp(from, to, "control")
