@@ -70,7 +70,7 @@ func TestOldestVersionsAreRequired(t *testing.T) {
 
 	t.Run("tenant", func(t *testing.T) {
 		h, tenant := startRelease(t, "1.32"), startRelease(t, "1.29")
-		if out, err := h.runCommand(t, helm+hubChart+" --no-hooks"); err != nil {
+		if out, err := h.runCommand(t, helm+hubChart+" -n fairlead --create-namespace --no-hooks"); err != nil {
 			t.Fatalf("installing the hub: %v\n%s", err, out)
 		}
 
