@@ -68,13 +68,16 @@ func isForeign() nft.Rule {
 	return mark.IsNot(nft.Host32(netfilter.ConntrackMarkMain)...)
 }
 
-// isFromOtherGroup matches the packets of local processes that are in none of the groups. The kubelet and the
-// container runtime connect to any address that the author of a Pod names in a probe or an image.
-func isFromOtherGroup(groups []uint32) (match nft.Rule) {
+// onlyGroups returns a chain that drops a packet unless it is from a local process in one of the groups. The kubelet,
+// the container runtime and the kernel connect to any address that the author of a Pod names in a probe, an image or
+// a volume. The kernel's sockets can lack a group, and then match no comparison, not even one for inequality.
+func onlyGroups(groups []uint32) nft.Chain {
+	chain := nft.Chain{Name: "only_groups"}
 	for _, group := range groups {
-		match = nft.Join(match, nft.SocketGroup().IsNot(nft.Host32(group)...))
+		chain.Add(nft.SocketGroup().Is(nft.Host32(group)...), nft.Return())
 	}
-	return match
+	chain.Add(nft.CountInRule(), nft.Drop())
+	return chain
 }
 
 func interfaceName(name string) []byte {
@@ -150,7 +153,8 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	choose := nft.NATChain("choose_lane", unix.NF_INET_POST_ROUTING, netfilter.PriorityTunnelSNAT)
 	choose.Add(nft.OutputName().IsNot(name...), nft.Accept())
 	choose.Add(nft.HasStatus(nft.StatusDNAT), isForeign(), drop)
-	choose.Add(isFromOtherGroup(r.groups), isForeign(), drop)
+	groups := onlyGroups(r.groups)
+	choose.Add(isForeign(), nft.Jump(groups.Name))
 	choose.Add(isPing(v4.Destination()), v4.SNAT(nft.Constant(config.Address.AsSlice()...)))
 
 	// WireGuard selects a peer by destination. Conntrack never sees the lane there.
@@ -182,7 +186,7 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	removeLane.Add(drop)
 	replies.Add(drop)
 	addLane.Add(drop)
-	return []nft.Chain{arrive, removeLane, replies, fragment, forward, choose, leave, addLane}
+	return []nft.Chain{arrive, removeLane, replies, fragment, forward, choose, groups, leave, addLane}
 }
 
 // notBroadcast spares 255.255.255.255, which is in the default range, and which DHCP needs.

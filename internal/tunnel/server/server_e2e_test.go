@@ -381,3 +381,21 @@ func TestOnlyProxiesConnectFromTheHost(t *testing.T) {
 		}
 	})
 }
+
+// The kernel connects on behalf of Pods, for example to mount their volumes. Like that of a VXLAN device, such a
+// socket can lack a group.
+func TestKernelDoesNotConnectFromTheHost(t *testing.T) {
+	inLab(t, func(l *lab) {
+		add := exec.Command("sh", "-c", "ip link add overlay type vxlan id 1 remote 240.1.0.2 dstport 4789")
+		if out, err := add.CombinedOutput(); err != nil {
+			l.Skipf("the kernel has no VXLAN: %s", out)
+		}
+		l.shell(`nft 'table ip watch { counter sent {}; counter passed {};
+			chain before { type filter hook output priority 0; udp dport 4789 counter name sent; };
+			chain after { type filter hook postrouting priority 1000; udp dport 4789 counter name passed; }; }'`)
+		l.shell("ip address add 192.0.2.1/30 dev overlay && ip link set overlay up && bash -c 'echo >/dev/udp/192.0.2.2/9'")
+
+		l.shell("nft list counter ip watch sent | grep 'packets [1-9]'")
+		l.shell("nft list counter ip watch passed | grep 'packets 0 '")
+	})
+}
