@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/check"
@@ -116,7 +115,7 @@ func (o *checkFlags) run(cmd *cobra.Command) (passed bool, err error) {
 	defer cancel()
 	progress := func(s string) {
 		if o.output == "" || o.connectivity {
-			fmt.Fprintln(cmd.ErrOrStderr(), s)
+			progressTo(cmd.ErrOrStderr())(s)
 		}
 	}
 	facts, err := o.collect(ctx, hub, cluster, progress)

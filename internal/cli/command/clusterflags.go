@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
@@ -149,7 +150,7 @@ func (i *invocation) reportRetry(server string, err error) {
 	defer i.mu.Unlock()
 	if time.Since(i.lastNotice) >= retryNoticeInterval {
 		i.lastNotice = time.Now()
-		fmt.Fprintf(i.cmd.ErrOrStderr(), "Waiting for %s: %v\n", server, err)
+		output.NewPrinter(i.cmd.ErrOrStderr()).Line("Waiting for %s: %v", server, err)
 	}
 }
 

@@ -3,11 +3,11 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -195,7 +195,7 @@ func (o *drainFlags) waitForDrain(ctx context.Context, cmd *cobra.Command, hub *
 	start := time.Now()
 	return d.Wait(ctx, hub, t, drainPollInterval, func(d *drain.Result) {
 		if o.output == "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), d.Message)
+			output.NewPrinter(cmd.OutOrStdout()).Line("%5s  … %s", time.Since(start).Round(time.Second), d.Message)
 		}
 	})
 }

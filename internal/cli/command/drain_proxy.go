@@ -3,11 +3,11 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"github.com/spf13/cobra"
 )
@@ -64,7 +64,7 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*drain.ProxyRe
 	showProgress := func(message string) {
 		if o.output == "" && message != shown {
 			shown = message
-			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), message)
+			output.NewPrinter(cmd.OutOrStdout()).Line("%5s  … %s", time.Since(start).Round(time.Second), message)
 		}
 	}
 	readProgress := func() (*drain.ProxyResult, error) {

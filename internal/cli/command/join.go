@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/credential"
 	"fairlead.dev/fairlead/internal/util/version"
@@ -61,7 +62,7 @@ func (o *installFlags) run(do func(ctx context.Context, hub *install.Hub, cluste
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
-		hub := &install.Hub{Server: o.server, ProxyURL: o.proxyURL, Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
+		hub := &install.Hub{Server: o.server, ProxyURL: o.proxyURL, Progress: progressTo(cmd.ErrOrStderr())}
 		var cluster *install.Cluster
 		var err error
 		hub.Cluster, err = o.connect(ctx, o.kubeconfig, o.context)
@@ -76,8 +77,9 @@ func (o *installFlags) run(do func(ctx context.Context, hub *install.Hub, cluste
 			return err
 		}
 		return o.print(cmd, result, func(w io.Writer) error {
-			_, err := fmt.Fprintln(w, text)
-			return err
+			printer := output.NewPrinter(w)
+			printer.Lines(text)
+			return printer.Err()
 		})
 	}
 }
@@ -141,7 +143,7 @@ func describeJoin(j *install.Joined) string {
 	case "", j.Image:
 		result = fmt.Sprintf("✓ Tenant %s has joined.", j.Tenant)
 	default:
-		result = fmt.Sprintf("✓ Updated the agent of Tenant %s from %s to %s.", j.Tenant, j.PreviousImage, j.Image)
+		result = fmt.Sprintf("✓ Updated the agent of Tenant %s from %s to %s.", j.Tenant, output.Escape(j.PreviousImage), j.Image)
 	}
 
 	if j.DefaultController {

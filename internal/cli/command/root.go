@@ -5,13 +5,14 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
 
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/util/version"
 	"github.com/spf13/cobra"
 )
@@ -60,7 +61,15 @@ func Execute(root *cobra.Command) int {
 	exit := ExitError{Code: 1, Err: err}
 	errors.As(err, &exit)
 	if exit.Err != nil {
-		fmt.Fprintln(os.Stderr, "fairlead:", exit.Err)
+		printError(os.Stderr, exit.Err)
 	}
 	return exit.Code
+}
+
+// printError escapes err, because it can quote the objects or the API server of a tenant cluster.
+func printError(w io.Writer, err error) { output.NewPrinter(w).Lines("fairlead: " + err.Error()) }
+
+// progressTo returns a function that prints a message, and escapes it for the same reason as printError.
+func progressTo(w io.Writer) func(string) {
+	return func(message string) { output.NewPrinter(w).Lines(message) }
 }

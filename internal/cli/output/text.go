@@ -70,13 +70,20 @@ func (p *Printer) Err() error { return p.err }
 // Line prints one line, with unprintable characters escaped.
 func (p *Printer) Line(format string, args ...any) {
 	if p.err == nil {
-		_, p.err = fmt.Fprintln(p.w, trimRight(escapeUnprintable(fmt.Sprintf(format, args...))))
+		_, p.err = fmt.Fprintln(p.w, trimRight(Escape(fmt.Sprintf(format, args...))))
 	}
 }
 
-// escapeUnprintable escapes control and invisible characters, so that tenant-supplied text cannot
+// Lines is like Line, for a text that can have several lines.
+func (p *Printer) Lines(text string) {
+	for line := range strings.SplitSeq(text, "\n") {
+		p.Line("%s", line)
+	}
+}
+
+// Escape escapes control and invisible characters, so that tenant-supplied text cannot
 // inject terminal escape sequences.
-func escapeUnprintable(s string) string {
+func Escape(s string) string {
 	var b strings.Builder
 	for _, r := range s {
 		if unicode.IsPrint(r) {
@@ -106,7 +113,7 @@ func (p *Printer) Table(head string, rows [][]string) {
 	fmt.Fprintln(w, strings.ReplaceAll(head, " ", "\t"))
 	for _, r := range rows {
 		for i := range r {
-			r[i] = escapeUnprintable(r[i])
+			r[i] = Escape(r[i])
 			if r[i] == "" {
 				r[i] = "-"
 			}
