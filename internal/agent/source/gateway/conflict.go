@@ -13,6 +13,10 @@ func (g *gateway) resolveConflicts() {
 		p.markConflicts(taken)
 		if p.rejected == nil {
 			p.rejected = p.checkServable()
+			// Another listener would otherwise serve these hostnames, without the restriction.
+			for _, l := range p.listeners {
+				l.outlivesParent = l.hasUnknownField && g.rejected == nil
+			}
 		}
 		for _, l := range p.listeners {
 			if l.hasPort() {

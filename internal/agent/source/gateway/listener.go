@@ -31,6 +31,10 @@ type listener struct {
 
 	// rejected, conflict and unresolved are for the conditions Accepted, Conflicted and ResolvedRefs.
 	rejected, conflict, unresolved *diagnostic.Problem
+	// hasUnknownField is true if the listener may have a restriction that Fairlead cannot enforce.
+	hasUnknownField bool
+	// outlivesParent is true if the listener keeps its port and hostname although its parent is rejected.
+	outlivesParent bool
 	// invalid is set if the listener cannot serve traffic. A rejected listener is always invalid.
 	invalid *diagnostic.Problem
 	// notProgrammed is why the listener did not serve traffic when its status was computed.
@@ -64,7 +68,7 @@ func (l *listener) isLayer4() bool { return l.mode == clusterv1.ModeTCP || l.mod
 // hasPort reports whether the LoadBalancer has a port for l. An invalid listener keeps its port and its
 // hostname, so that its clients are refused instead of reaching another listener.
 func (l *listener) hasPort() bool {
-	return l.mode != "" && l.conflict == nil && l.parent.rejected == nil
+	return l.mode != "" && l.conflict == nil && (l.parent.rejected == nil || l.outlivesParent)
 }
 
 // protocolSupport returns the port mode and the route kinds for a protocol, or zero values.
@@ -93,6 +97,7 @@ func (m *model) addListener(p *parent, spec gwv1.Listener) {
 	unknownErr := checkEntryKnown(p, listenersPath, len(p.listeners)-1)
 	switch {
 	case unknownErr != nil:
+		l.hasUnknownField = true
 		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "%v", unknownErr))
 	case l.mode == "":
 		l.reject(problemf(gwv1.ListenerReasonUnsupportedProtocol,

@@ -6,9 +6,11 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -176,6 +178,30 @@ func TestUnknownFieldRefusesOnlyItsRule(t *testing.T) {
 			if isServed, isAdmin := rule.Backend != "", rule.Path.Value == "/admin"; isServed == isAdmin {
 				s.Errorf("got the rule %+v, want a backend for all but /admin", rule)
 			}
+		}
+	})
+}
+
+func TestListenerSetWithUnknownFieldKeepsItsHostname(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {allowedListeners: {namespaces: {from: All}}}`)
+		const spec = `spec: {parentRef: {name: edge}, listeners: [{name: admin, protocol: HTTP, port: 80, hostname: admin.test}]}`
+		set, later := &gwv1.ListenerSet{}, &gwv1.ListenerSet{}
+		s.create(set, "admin", spec)
+		s.create(later, "later", spec)
+
+		s.patch(set, unknown("spec.listeners[0].filters"))
+		s.refresh(set)
+		s.refresh(later)
+		s.expectCondition(set.Status.Conditions, "Accepted", "False/ListenersNotValid", nil)
+		s.expectCondition(later.Status.Listeners[0].Conditions, "Conflicted", "True/HostnameConflict", nil)
+
+		declaresHostname := func(o client.Object) bool {
+			return slices.ContainsFunc(o.(*v1alpha1.Route).Spec.Listeners, func(l v1alpha1.RouteListener) bool { return l.Hostname == "admin.test" })
+		}
+		if !slices.ContainsFunc(s.list(s.hub, &v1alpha1.RouteList{}), declaresHostname) {
+			s.Error("the requests for admin.test reach the Gateway's listener without a hostname")
 		}
 	})
 }
