@@ -91,6 +91,15 @@ func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v
 	}
 }
 
+// dropUnlockedErrorPages removes the Ingress's own error pages from a rule that is exempt from a locked authenticator.
+// The request for a page has the path /, so it leaves noAuthPaths like a rewritten one.
+func dropUnlockedErrorPages(class ingressv1.IngressClassParametersSpec, rule *v1alpha1.RouteRule) {
+	isExempt := class.HasLock(ingressv1.LockAuthenticator) && rule.ExternalAuth == nil
+	if isExempt && rule.ErrorPages != nil && rule.ErrorPages.Backend == FallbackBackend {
+		rule.ErrorPages = nil
+	}
+}
+
 // matchesOnlyChallenges reports whether e is for a certificate authority, which cannot authenticate. cert-manager
 // can add the path of one challenge to an Ingress whose paths are expressions.
 func (s *settings) matchesOnlyChallenges(e entry) bool {

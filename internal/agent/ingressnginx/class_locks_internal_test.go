@@ -68,6 +68,28 @@ func TestNoIngressAvoidsLockedAuthenticator(t *testing.T) {
 	}
 }
 
+func TestErrorPagesDoNotAvoidLockedAuthenticator(t *testing.T) {
+	class := lockedClass(ingressv1.LockAuthenticator, serviceAuthURL)
+	class.NoAuthPaths = []string{"/health"}
+	hasPages := func(path string) bool {
+		ing := newIngress("a.test Prefix "+path+" web", "default-backend=web", "custom-http-errors=404")
+		prepared := Prepared{Fallback: PreparedFallback{Ready: true}}
+		result := Translate(Input{Main: WithDefaults(ing, class), Class: class, Prepared: prepared})
+		return forwardsAny(result, func(rule v1alpha1.RouteRule) bool { return rule.ErrorPages != nil })
+	}
+
+	if hasPages("/health") {
+		t.Error("an error below /health leads to the root of the application without a login")
+	}
+	if !hasPages("/") {
+		t.Error("a path with a login has no error pages")
+	}
+	class.Locks = nil
+	if !hasPages("/health") {
+		t.Error("/health has no error pages even without the lock")
+	}
+}
+
 func TestNoIngressAvoidsLockedAllowList(t *testing.T) {
 	class := lockedClass(ingressv1.LockAllowList, officeOnly)
 	avoids := func(rule v1alpha1.RouteRule) bool {

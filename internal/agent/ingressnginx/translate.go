@@ -240,6 +240,7 @@ func withHTTPSRedirect(answers []v1alpha1.RouteRule, redirects bool) []v1alpha1.
 func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) []v1alpha1.RouteRule {
 	rule.RewriteHostname = expandUpstreamHost(t.upstreamHost, in.Main.Namespace, e.backend.Service)
 	rule.ErrorPages = t.errorPages(in, e.backend.Service)
+	dropUnlockedErrorPages(in.Class, &rule)
 	t.addMirror(in, &rule)
 	rule.Compression = t.compression(in.Class.Compression)
 	if in.Canary != nil {
