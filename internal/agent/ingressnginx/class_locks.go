@@ -44,6 +44,9 @@ func (s *settings) rejectForLock(setting, fix string) {
 	s.problems.Add(feedback.ReasonIngressRejected, rejectionStart+"its IngressClass locks %s; %s, or use another class", setting, fix)
 }
 
+// LocksAccess reports whether no Ingress of the class may choose a backend that all clients can reach.
+func (in Input) LocksAccess() bool { return locksAccess(in.Class) }
+
 // checkLocks refuses a lock that has nothing to enforce, or whose setting takes input from the Ingress's namespace.
 func (v *classValidator) checkLocks(class ingressv1.IngressClassParametersSpec) {
 	if len(class.Locks) == 0 {

@@ -36,18 +36,20 @@ func Recipients(rule *v1alpha1.RouteRule) []string {
 	return names
 }
 
-// ChallengeSolvers returns the names of the backends that hosts use only for HTTP-01 challenges. Their answers
-// are public, and cert-manager gives them a Service of type NodePort, so that node port bypasses nothing.
+// ChallengeSolvers returns the names of the backends that hosts use only for HTTP-01 challenges, at least once without
+// a login. Their answers are public, and cert-manager gives them a Service of type NodePort, so that node port bypasses nothing.
 func ChallengeSolvers(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 	solvers, others := sets.New[string](), sets.New[string]()
 	for _, host := range hosts {
 		for _, rule := range host.Rules {
 			isLiteral := rule.Path != nil && rule.Path.Type != v1alpha1.PathRegularExpression
 			rewrites := rule.RewritePath != "" || rule.RewritePrefix != ""
-			if isLiteral && strings.HasPrefix(rule.Path.Value, lb.ACMEChallengePath) && !rewrites {
-				solvers.Insert(Destinations(&rule)...)
-			} else {
+			isChallenge := isLiteral && strings.HasPrefix(rule.Path.Value, lb.ACMEChallengePath) && !rewrites
+			switch {
+			case !isChallenge:
 				others.Insert(Recipients(&rule)...)
+			case rule.BasicAuth == nil && rule.ExternalAuth == nil:
+				solvers.Insert(Destinations(&rule)...)
 			}
 		}
 	}

@@ -44,18 +44,26 @@ func (b *binding) protectedBackends(listeners []*listener) sets.Set[string] {
 	verifiesClients := func(l *listener) bool { return l.declared.ClientCABundle != "" && !l.declared.AllowUnverifiedClients }
 	protectsAll := routespec.ExcludesSources(b.gateway.loadBalancer.SourceRanges) || slices.ContainsFunc(listeners, verifiesClients)
 
-	names := sets.New[string]()
-	if protectsAll {
-		for _, share := range b.shares {
-			names.Insert(share.Backend)
-		}
-	}
+	isRestricted := protectsAll
+	behindRestriction, exempt := sets.New[string](), sets.New[string]()
 	for _, host := range b.hosts {
 		for _, rule := range host.Rules {
 			if protectsAll || routespec.SelectsClients(rule) {
-				names.Insert(routespec.Recipients(&rule)...)
+				isRestricted = true
+				behindRestriction.Insert(routespec.Recipients(&rule)...)
+			} else {
+				exempt.Insert(routespec.Recipients(&rule)...)
+			}
+			if rule.ExternalAuth != nil {
+				exempt.Insert(rule.ExternalAuth.Backend)
 			}
 		}
 	}
-	return names.Difference(routespec.ChallengeSolvers(b.hosts))
+	if !isRestricted {
+		return nil
+	}
+
+	// A backend that gets no requests, for example with the weight 0, has a node port too.
+	others := sets.KeySet(b.backends).Difference(exempt)
+	return behindRestriction.Union(others).Difference(routespec.ChallengeSolvers(b.hosts))
 }

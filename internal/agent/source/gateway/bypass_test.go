@@ -125,3 +125,42 @@ func TestNodePortBypassCoversMirror(t *testing.T) {
 		s.expectRoute(feedback.ConditionProgrammed, "True/Programmed", "Service web gets no traffic")
 	})
 }
+
+func TestRefusalCoversEveryBackendOfRestrictedRoute(t *testing.T) {
+	const (
+		login     = `externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}`
+		challenge = `{matches: [{path: {type: Exact, value: /.well-known/acme-challenge/token}}], ` + otherBackend + `}`
+		mirror    = `{filters: [{type: RequestMirror, requestMirror: {backendRef: {name: other, port: 81}}}], ` + webBackend + `}`
+		standby   = `{backendRefs: [{name: web, port: 80}, {name: other, port: 81, weight: 0}]}`
+	)
+	for _, c := range []struct {
+		name, policy, rule string
+		wantCompanion      bool
+	}{
+		{"mirror", officeOnly, mirror, false},
+		{"weight 0", officeOnly, standby, false},
+		{"challenge behind a login", login, challenge, false},
+		{"challenge without a login", officeOnly, challenge, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				s := newShop(f)
+				hasCompanion := func() bool { return len(s.list(s.tenant, &v1.ServiceList{})) > 2 }
+				s.create(&v1.Service{}, "other", `spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}`)
+				s.create(&discoveryv1.EndpointSlice{}, "other", otherEndpoints)
+				s.createPolicy("staff", onGateway, c.policy)
+				s.patch(s.route, `spec: {rules: [`+c.rule+`]}`)
+				s.advance(time.Minute)
+				if !hasCompanion() {
+					s.Fatal("the Service has no companion even without the refusal")
+				}
+
+				s.changeSettings(func(settings *fakeSettings) { settings.tenant.NodePortBypass = v1alpha1.NodePortBypassRefuse })
+				s.advance(time.Minute)
+				if got := hasCompanion(); got != c.wantCompanion {
+					s.Errorf("the Service has a companion: %t, want %t", got, c.wantCompanion)
+				}
+			})
+		})
+	}
+}

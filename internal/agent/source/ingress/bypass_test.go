@@ -167,3 +167,35 @@ func TestRefusalCoversPathThatSnippetDenies(t *testing.T) {
 		f.wantWarning(ing, "NodePortBypass", "Service web gets no traffic")
 	})
 }
+
+func TestRefusalHasNoExceptionInLockedClass(t *testing.T) {
+	for name, change := range map[string]func(*networkingv1.Ingress){
+		"solver": func(ing *networkingv1.Ingress) {
+			ing.Spec.Rules[0].HTTP.Paths[0].Path = "/.well-known/acme-challenge/token"
+		},
+		"own authenticator": func(ing *networkingv1.Ingress) {
+			ing.Spec.Rules[0].HTTP.Paths[0].Backend.Service.Name = "absent"
+			withSetting(ing, "auth-url", "http://web."+namespace+".svc/")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				web := newService("web", 80)
+				web.Spec.Type = v1.ServiceTypeClusterIP
+				parameters := &ingressv1.IngressClassParameters{ObjectMeta: metav1.ObjectMeta{Name: "fairlead"}}
+				const locked = `{locks: [AllowList], defaultAnnotations: {nginx.ingress.kubernetes.io/allowlist-source-range: 10.0.0.0/8}}`
+				f.must(yaml.UnmarshalStrict([]byte(locked), &parameters.Spec))
+				ing := newIngress("cart", "/")
+				change(ing)
+				f.create(web, newEndpoints(), parameters, ing)
+				f.start()
+				f.advance(time.Minute)
+				wantCount[*v1.Service](f, f.tenant, 2) // The second is the companion.
+
+				f.setTenant(v1alpha1.TenantSpec{NodePortBypass: v1alpha1.NodePortBypassRefuse})
+				f.advance(time.Minute)
+				wantCount[*v1.Service](f, f.tenant, 1)
+			})
+		})
+	}
+}

@@ -275,6 +275,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	selectsClients := in.SelectsClients() || routespec.ExcludesSources(b.class.spec.SourceRanges)
 	if selectsClients {
 		b.protected = sets.New(ingressnginx.FallbackBackend, ingressnginx.MirrorBackend)
+		if in.LocksAccess() && !ingressnginx.InheritsAuthenticator(main) {
+			b.protected.Insert(ingressnginx.AuthBackend)
+		}
 	}
 	in.Prepared, err = b.prepare(ctx, main, mainRoute)
 	if err != nil {
@@ -282,7 +285,10 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	}
 	t := ingressnginx.Translate(in)
 	if selectsClients {
-		b.protected = b.protected.Union(sets.KeySet(t.Services)).Difference(routespec.ChallengeSolvers(t.Hosts))
+		b.protected = b.protected.Union(sets.KeySet(t.Services))
+		if !in.LocksAccess() {
+			b.protected = b.protected.Difference(routespec.ChallengeSolvers(t.Hosts))
+		}
 	}
 	b.problems = append(b.problems, t.Problems...)
 	t.Hosts = allowedHosts(in.Access, t.Hosts) // Not even a denial may reach the host of another namespace.
