@@ -397,6 +397,11 @@ spec:
                               maxLength: 256
                               minLength: 1
                               type: string
+                            skipErrors:
+                              description: |-
+                                skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                It excludes template.
+                              type: boolean
                             template:
                               description: template is true if value is a template.
                                 The header is left out if the result is empty.
@@ -434,6 +439,11 @@ spec:
                               maxLength: 256
                               minLength: 1
                               type: string
+                            skipErrors:
+                              description: |-
+                                skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                It excludes template.
+                              type: boolean
                             template:
                               description: template is true if value is a template.
                                 The header is left out if the result is empty.
@@ -466,6 +476,11 @@ spec:
                               maxLength: 256
                               minLength: 1
                               type: string
+                            skipErrors:
+                              description: |-
+                                skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                It excludes template.
+                              type: boolean
                             template:
                               description: template is true if value is a template.
                                 The header is left out if the result is empty.
@@ -503,6 +518,11 @@ spec:
                               maxLength: 256
                               minLength: 1
                               type: string
+                            skipErrors:
+                              description: |-
+                                skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                It excludes template.
+                              type: boolean
                             template:
                               description: template is true if value is a template.
                                 The header is left out if the result is empty.
@@ -665,6 +685,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -703,6 +728,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -737,6 +767,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -775,6 +810,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -812,8 +852,8 @@ spec:
                       items:
                         description: |-
                           RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
-                          exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
-                          percentage, a canary, and the oldest Route.
+                          exact path wins, then the highest rank, the last tieBreaker, a method, the most headers, the most query
+                          parameters, a percentage, a canary, and the oldest Route.
                         properties:
                           affinity:
                             description: |-
@@ -855,8 +895,9 @@ spec:
                                     - Strict
                                     type: string
                                   secure:
-                                    description: secure makes browsers send the cookie
-                                      only over HTTPS.
+                                    description: |-
+                                      secure makes browsers send the cookie only over HTTPS. On a port with mode HTTPS and without
+                                      listeners, the cookie always has this attribute.
                                     type: boolean
                                 required:
                                 - name
@@ -905,6 +946,12 @@ spec:
                             required:
                             - credentials
                             type: object
+                          bufferBody:
+                            description: |-
+                              bufferBody holds back a POST, PUT or PATCH request without a Content-Length until its body is complete, and
+                              then adds that header. A body of more than 2 MiB is streamed, and so are all bodies for HTTP/2 backends.
+                              Only Envoy buffers; other data planes ignore this field.
+                            type: boolean
                           canary:
                             description: |-
                               canary marks a rule that only diverts requests from another rule with the same path and the same
@@ -1021,6 +1068,12 @@ spec:
                                 maximum: 2147483647
                                 minimum: 0
                                 type: integer
+                              style:
+                                description: style defaults to Gateway.
+                                enum:
+                                - Gateway
+                                - Ingress
+                                type: string
                               wildcardDepth:
                                 description: wildcardDepth applies to the wildcards
                                   in allowOrigins. Defaults to OneLabel.
@@ -1054,6 +1107,11 @@ spec:
                                 maxLength: 253
                                 minLength: 1
                                 type: string
+                              includeRefusals:
+                                description: |-
+                                  includeRefusals also replaces the responses of the rule's access restrictions and limits. The backend
+                                  for the pages then gets requests from clients that the rule refuses.
+                                type: boolean
                               proxyErrorsOnly:
                                 description: |-
                                   proxyErrorsOnly keeps the responses of the rule's backends, and replaces only the proxy's own, such as
@@ -1071,6 +1129,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1172,6 +1235,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1296,17 +1364,24 @@ spec:
                             properties:
                               rank:
                                 description: |-
-                                  rank orders the paths that are not Exact: the highest is tried first. Defaults to the length of
-                                  value. An agent that rewrites an expression sets it to the length of the original.
+                                  rank orders the paths: the highest is tried first, but an Exact path precedes all ranks below 4096.
+                                  Defaults to the length of value. An agent that rewrites an expression sets it to the length of the original.
                                 format: int32
                                 maximum: 2147483647
                                 minimum: 1
                                 type: integer
-                              stringPrefix:
+                              redirectToSlash:
                                 description: |-
-                                  stringPrefix makes a Prefix match characters instead of path elements, so that /cart also matches
-                                  /carts. It has no effect on a value that ends with a slash, and excludes rewritePrefix.
+                                  redirectToSlash applies to a value that ends with a slash. A request for the value without that slash
+                                  gets status 301 to the value, unless another rule has that path. Only Envoy redirects; other data planes
+                                  ignore this field.
                                 type: boolean
+                              tieBreaker:
+                                description: |-
+                                  tieBreaker orders the paths that have the same rank: the text that sorts last is tried first. An agent
+                                  sets it to the original of an expression, as ingress-nginx does.
+                                maxLength: 1024
+                                type: string
                               type:
                                 description: PathType selects how a request path is
                                   matched.
@@ -1405,6 +1480,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1443,6 +1523,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1465,6 +1550,11 @@ spec:
                           response:
                             description: Response answers requests without a backend.
                             properties:
+                              body:
+                                description: body is sent as it is. Its Content-Type
+                                  is text/plain, unless the rule sets that header.
+                                maxLength: 1024
+                                type: string
                               location:
                                 description: location is a template for the Location
                                   header.
@@ -1495,6 +1585,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1533,6 +1628,11 @@ spec:
                                       maxLength: 256
                                       minLength: 1
                                       type: string
+                                    skipErrors:
+                                      description: |-
+                                        skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                        It excludes template.
+                                      type: boolean
                                     template:
                                       description: template is true if value is a
                                         template. The header is left out if the result
@@ -1694,6 +1794,11 @@ spec:
                                             maxLength: 256
                                             minLength: 1
                                             type: string
+                                          skipErrors:
+                                            description: |-
+                                              skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                              It excludes template.
+                                            type: boolean
                                           template:
                                             description: template is true if value
                                               is a template. The header is left out
@@ -1733,6 +1838,11 @@ spec:
                                             maxLength: 256
                                             minLength: 1
                                             type: string
+                                          skipErrors:
+                                            description: |-
+                                              skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                              It excludes template.
+                                            type: boolean
                                           template:
                                             description: template is true if value
                                               is a template. The header is left out
@@ -1767,6 +1877,11 @@ spec:
                                             maxLength: 256
                                             minLength: 1
                                             type: string
+                                          skipErrors:
+                                            description: |-
+                                              skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                              It excludes template.
+                                            type: boolean
                                           template:
                                             description: template is true if value
                                               is a template. The header is left out
@@ -1806,6 +1921,11 @@ spec:
                                             maxLength: 256
                                             minLength: 1
                                             type: string
+                                          skipErrors:
+                                            description: |-
+                                              skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+                                              It excludes template.
+                                            type: boolean
                                           template:
                                             description: template is true if value
                                               is a template. The header is left out

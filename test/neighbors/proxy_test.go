@@ -191,6 +191,7 @@ func snapshot(id lb.TenantID, backend *slowpeer.Backend, routes ...string) *lb.S
 			Match:       lb.Match{PathType: lb.PathPrefix, Path: "/"},
 			Backend:     lb.BackendID{Tenant: id, Pool: pool},
 			Compression: lb.Compression{Zstd: true},
+			BufferBody:  true,
 		}
 		s.Routes = append(s.Routes, &lb.Route{
 			Name:         name,

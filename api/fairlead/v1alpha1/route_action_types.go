@@ -19,6 +19,11 @@ type Response struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=2048
 	Location Template `json:"location,omitempty"`
+
+	// body is sent as it is. Its Content-Type is text/plain, unless the rule sets that header.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	Body string `json:"body,omitempty"`
 }
 
 // Affinity sends related requests to the same target. Set exactly one field. The rule's backends must
@@ -61,7 +66,8 @@ type AffinityCookie struct {
 	// +optional
 	// +kubebuilder:validation:Enum=None;Lax;Strict
 	SameSite string `json:"sameSite,omitempty"`
-	// secure makes browsers send the cookie only over HTTPS.
+	// secure makes browsers send the cookie only over HTTPS. On a port with mode HTTPS and without
+	// listeners, the cookie always has this attribute.
 	// +optional
 	Secure bool `json:"secure,omitempty"`
 }

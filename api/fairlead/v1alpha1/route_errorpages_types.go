@@ -1,8 +1,7 @@
 package v1alpha1
 
 // ErrorPages replaces some responses with those of another backend. That backend gets a GET request for
-// "/", with the headers X-Code, X-Format and X-Original-URI, and chooses the status. Requests that the
-// rule's access restrictions refuse never reach it.
+// "/", with the headers X-Code, X-Format and X-Original-URI, and chooses the status.
 type ErrorPages struct {
 	// backend is the name of an entry in spec.backends.
 	// +kubebuilder:validation:MinLength=1
@@ -19,6 +18,11 @@ type ErrorPages struct {
 	// the one after a failed connection.
 	// +optional
 	ProxyErrorsOnly bool `json:"proxyErrorsOnly,omitempty"`
+
+	// includeRefusals also replaces the responses of the rule's access restrictions and limits. The backend
+	// for the pages then gets requests from clients that the rule refuses.
+	// +optional
+	IncludeRefusals bool `json:"includeRefusals,omitempty"`
 	// setHeaders replaces headers of the request for the page.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16

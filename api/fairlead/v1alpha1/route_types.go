@@ -99,15 +99,23 @@ type PathMatch struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=1024
 	Value string `json:"value"`
-	// stringPrefix makes a Prefix match characters instead of path elements, so that /cart also matches
-	// /carts. It has no effect on a value that ends with a slash, and excludes rewritePrefix.
+	// redirectToSlash applies to a value that ends with a slash. A request for the value without that slash
+	// gets status 301 to the value, unless another rule has that path. Only Envoy redirects; other data planes
+	// ignore this field.
 	// +optional
-	StringPrefix bool `json:"stringPrefix,omitempty"`
-	// rank orders the paths that are not Exact: the highest is tried first. Defaults to the length of
-	// value. An agent that rewrites an expression sets it to the length of the original.
+	RedirectToSlash bool `json:"redirectToSlash,omitempty"`
+
+	// rank orders the paths: the highest is tried first, but an Exact path precedes all ranks below 4096.
+	// Defaults to the length of value. An agent that rewrites an expression sets it to the length of the original.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	Rank int32 `json:"rank,omitempty"`
+
+	// tieBreaker orders the paths that have the same rank: the text that sorts last is tried first. An agent
+	// sets it to the original of an expression, as ingress-nginx does.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	TieBreaker string `json:"tieBreaker,omitempty"`
 }
 
 // WildcardDepth is the number of DNS labels that a "*" stands for.
@@ -137,8 +145,27 @@ type HeaderMatch struct {
 	RegularExpression bool `json:"regularExpression,omitempty"`
 }
 
+// CORSStyle selects the rules by which a proxy adds CORS headers.
+//
+// +kubebuilder:validation:Enum=Gateway;Ingress
+type CORSStyle string
+
+const (
+	// CORSGateway adds the headers to the responses of rules with a backend. The origin "*" allows every
+	// origin, which the response then repeats.
+	CORSGateway CORSStyle = "Gateway"
+
+	// CORSIngress is the rule of ingress-nginx. Redirects and fixed responses also get the headers, and the case
+	// of an origin does not matter. The origin "*" is sent as it is, so browsers refuse to use credentials.
+	CORSIngress CORSStyle = "Ingress"
+)
+
 // CORS makes the proxy answer cross-origin preflight requests and add the response headers.
 type CORS struct {
+	// style defaults to Gateway.
+	// +optional
+	Style CORSStyle `json:"style,omitempty"`
+
 	// allowOrigins lists origins such as https://example.com or https://*.example.com, or "*".
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=270
@@ -185,6 +212,11 @@ type Header struct {
 	// template is true if value is a template. The header is left out if the result is empty.
 	// +optional
 	Template bool `json:"template,omitempty"`
+
+	// skipErrors leaves a response header out unless the status is 200, 201, 204, 206, 301 to 304, 307 or 308.
+	// It excludes template.
+	// +optional
+	SkipErrors bool `json:"skipErrors,omitempty"`
 }
 
 // HeaderChanges modifies the headers of a request or response. It cannot modify Host, the headers that
@@ -265,8 +297,8 @@ type Redirect struct {
 }
 
 // RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
-// exact path wins, then the highest rank, a method, the most headers, the most query parameters, a
-// percentage, a canary, and the oldest Route.
+// exact path wins, then the highest rank, the last tieBreaker, a method, the most headers, the most query
+// parameters, a percentage, a canary, and the oldest Route.
 type RouteRule struct {
 	// path selects requests by their path. A rule without it gets the requests that no other rule
 	// matches.
@@ -384,6 +416,12 @@ type RouteRule struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	MaxBodyBytes int64 `json:"maxBodyBytes,omitempty"`
+
+	// bufferBody holds back a POST, PUT or PATCH request without a Content-Length until its body is complete, and
+	// then adds that header. A body of more than 2 MiB is streamed, and so are all bodies for HTTP/2 backends.
+	// Only Envoy buffers; other data planes ignore this field.
+	// +optional
+	BufferBody bool `json:"bufferBody,omitempty"`
 	// sourceRanges lists the CIDRs of the allowed clients. Others get status 403. By default, all are
 	// allowed.
 	// +optional

@@ -47,7 +47,8 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 		class := o.RouteClass(r)
 		if class == nil || o.IsForbidden("tenants") {
 			// The delegations and the quota are unknown. The Route's conditions report their effect.
-			m.routes[r] = servedRoute{Verdict: budget.Verdict{Route: translate.PreviewRoute(r)}}
+			preview, _ := translate.PreviewRoute(r) // The status has the problems.
+			m.routes[r] = servedRoute{Verdict: budget.Verdict{Route: preview}}
 			continue
 		}
 

@@ -70,7 +70,7 @@ type LongRequest struct {
 	Client netip.Addr
 	// These are the addresses of the two sockets. Those of the backend are zero while the request has none.
 	ClientLocal, ClientRemote, BackendLocal, BackendRemote netip.AddrPort
-	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window.
+	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window, or that the Server has buffered.
 	Unsent int64
 	// HeaderBytes is the size of the request's headers, without compression.
 	HeaderBytes int64

@@ -27,6 +27,9 @@ const (
 	slashRouteBytes = 3 << 10
 	// variableBytes applies to each variable of a template.
 	variableBytes = 512
+	// conditionalValueBytes is the expression for a header whose value depends on the method or the status.
+	conditionalValueBytes = 16 << 10
+
 	// hostLengthBytes is the route with which a wildcard limits the Host header.
 	hostLengthBytes = 48 << 10
 	// itemBytes applies to each element of a list, such as a header, an origin or a source range.
@@ -334,6 +337,7 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
 			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
 		}
+		rules.base = rules.base.plus(extraRoutes(rule, match.plus(cost{bytes: c.actionBytes})))
 		if mustBeReplaced(rule) {
 			denials = denials.plus(load{match, spellings})
 		}
@@ -348,6 +352,31 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 		denials.base.bytes += dotGuardBytes
 	}
 	return rules, denials
+}
+
+// extraRoutes returns the cost of the routes for buffered bodies, CORS and final slashes. route is the cost of the
+// rule's main route.
+func extraRoutes(rule *lb.Rule, route cost) (extra cost) {
+	variant := route.plus(cost{itemBytes, conditionTime}.times(2))
+	forwards := len(rule.Destinations()) > 0
+	if rule.BufferBody && forwards {
+		extra = extra.plus(variant)
+	}
+	if rule.RedirectToSlash {
+		extra = extra.plus(cost{ruleBytes + 2*textBytes(rule.Path), ruleTime})
+	}
+
+	switch cors := rule.CORS; {
+	case cors == nil || !cors.IngressStyle:
+	case cors.AllowsAnyOrigin():
+		extra = extra.plus(variant)
+	case !forwards || rule.RedirectToHTTPS:
+		for _, text := range cors.OriginExpressions() {
+			origins := cost{int64(expressionBytes + len(text)*(instructionBytes+dfaStateBytes)), conditionTime}
+			extra = extra.plus(variant.plus(origins).times(2))
+		}
+	}
+	return extra
 }
 
 // repeatedSlashesBytes returns the memory for the route that merges repeated slashes for a host's rules.
@@ -439,8 +468,6 @@ func (m *measurer) expression(text string) expression {
 // actionBytes returns the memory for everything but the match and the expression of a rewrite.
 func actionBytes(rule *lb.Rule) int64 {
 	const shareBytes = 4 * itemBytes
-	// methodConditionBytes covers the expression that selects the requests to retry.
-	const methodConditionBytes = 16 << 10
 
 	bytes := textBytes(rule.RewritePath, rule.RewritePrefix, rule.RewriteHostname)
 	bytes += headerBytes(rule.RequestHeaders) + headerBytes(rule.ResponseHeaders)
@@ -448,10 +475,10 @@ func actionBytes(rule *lb.Rule) int64 {
 	bytes += int64(len(rule.Mirrors))*textBytes(rule.MirrorHostname) + errorPagesBytes(rule.ErrorPages)
 	bytes += affinityBytes(rule.Affinity)
 	if rule.Response != nil {
-		bytes += templateBytes(string(rule.Response.Location))
+		bytes += templateBytes(string(rule.Response.Location)) + textBytes(rule.Response.Body)
 	}
 	if rule.Retry != nil && rule.Retry.IdempotentOnly {
-		bytes += methodConditionBytes
+		bytes += conditionalValueBytes
 	}
 	for _, share := range rule.Split {
 		if share.Headers != nil {
@@ -477,6 +504,9 @@ func headerBytes(changes lb.HeaderChanges) int64 {
 	for _, headers := range [][]lb.Header{changes.Set, changes.Add} {
 		for _, header := range headers {
 			bytes += itemBytes + textBytes(header.Name)
+			if header.SkipErrors {
+				bytes += conditionalValueBytes + 3*textBytes(header.Value) // Some characters are escaped.
+			}
 			if header.Template {
 				bytes += templateBytes(header.Value)
 			} else {

@@ -230,6 +230,7 @@ func (r *request) countResponse(added size, rule *lb.Rule) {
 	added.add(r.addedBy(rule.ResponseHeaders))
 	if rule.Response != nil {
 		added.add(r.expand(rule.Response.Location))
+		added[constant] += length(rule.Response.Body)
 	}
 	if rule.Redirect != nil {
 		added[constant] += lb.MaxPathBytes

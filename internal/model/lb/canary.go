@@ -8,13 +8,13 @@ import "slices"
 
 // pathKey is the same for a canary and its main rule.
 type pathKey struct {
-	pathType               PathType
-	path                   string
-	stringPrefix, fallback bool
+	pathType PathType
+	path     string
+	fallback bool
 }
 
 func pathKeyOf(r *Rule) pathKey {
-	return pathKey{pathType: r.PathType, path: r.Path, stringPrefix: r.StringPrefix, fallback: r.Fallback}
+	return pathKey{pathType: r.PathType, path: r.Path, fallback: r.Fallback}
 }
 
 // attributeToMainRoutes moves each rule with ToMain to the Route that serves its path without canaries, or to

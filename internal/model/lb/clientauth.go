@@ -105,9 +105,5 @@ func (r *Rule) servesOnlyChallenges() bool {
 
 // MatchesOnlyChallenges reports whether m matches no path outside ACMEChallengePath.
 func (m *Match) MatchesOnlyChallenges() bool {
-	path := m.Path
-	if !m.StringPrefix {
-		path += "/"
-	}
-	return m.PathType != PathRegex && strings.HasPrefix(path, ACMEChallengePath)
+	return m.PathType != PathRegex && strings.HasPrefix(m.Path+"/", ACMEChallengePath)
 }

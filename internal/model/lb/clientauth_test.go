@@ -104,15 +104,3 @@ func TestDataPlaneWithoutClientAuthClosesTheHost(t *testing.T) {
 		t.Errorf("got the problem %+v, and the host serves %q", problem, servedRoutes(h))
 	}
 }
-
-func TestStringPrefixCanMatchMoreThanChallenges(t *testing.T) {
-	match := lb.Match{PathType: lb.PathPrefix, Path: "/.well-known/acme-challenge"}
-	if !match.MatchesOnlyChallenges() {
-		t.Error("a prefix of whole segments matches more than challenges")
-	}
-
-	match.StringPrefix = true
-	if match.MatchesOnlyChallenges() {
-		t.Error("a prefix that also matches /.well-known/acme-challenges is exempt")
-	}
-}

@@ -14,5 +14,9 @@ type ErrorPages struct {
 	Statuses []int
 	// ProxyErrorsOnly keeps the responses that come from a backend.
 	ProxyErrorsOnly bool
-	SetHeaders      []Header
+
+	// IncludeRefusals also replaces the responses of the rule's access restrictions and limits.
+	IncludeRefusals bool
+
+	SetHeaders []Header
 }

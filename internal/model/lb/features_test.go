@@ -50,8 +50,8 @@ func checkFieldsNeedFeatures[T any](t *testing.T, base T, features func(*T) Feat
 // The lists hold the fields that every data plane implements, or that only the merger reads.
 func TestEveryOptionalFieldNeedsAFeature(t *testing.T) {
 	checkFieldsNeedFeatures(t, Rule{}, (*Rule).Features,
-		"Tenant", "Route", "PathType", "Path", "StringPrefix", "Rank", "Fallback", "LastResort", "First", "Canary", "ToMain",
-		"RedirectToHTTPS", "Backend")
+		"Tenant", "Route", "PathType", "Path", "RedirectToSlash", "Rank", "TieBreaker", "Fallback", "LastResort", "First", "Canary", "ToMain",
+		"RedirectToHTTPS", "Backend", "BufferBody")
 	checkFieldsNeedFeatures(t, VirtualHost{Name: "*.example.com"}, (*VirtualHost).Features,
 		"Name", "Certificate", "CertificateIsFallback", "AliasOf", "Owner", "HSTS")
 	checkFieldsNeedFeatures(t, Backend{}, (*Backend).Features, "NodePort", "ConnectTimeout")

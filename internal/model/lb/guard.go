@@ -237,9 +237,6 @@ func (r foldedRule) overlaps(other foldedRule) bool {
 }
 
 func (r foldedRule) covers(other foldedRule) bool {
-	if r.StringPrefix {
-		return strings.HasPrefix(other.folded, strings.TrimSuffix(r.folded, "/"))
-	}
 	return r.folded == other.folded || r.PathType == PathPrefix && strings.HasPrefix(other.folded, r.folded)
 }
 

@@ -36,7 +36,7 @@ type Host struct {
 	// only on its own connections.
 	ClientAuth *ClientAuth
 	// SharesConnections lets a data plane serve the host on the TLS connections to the Tenant's other hosts
-	// that have it, and on those without SNI.
+	// that have it, and on those without SNI. If the host has no Certificate, it may use a self-signed one.
 	SharesConnections bool
 	// TLS applies to the handshakes with Certificate. The hosts that share connections have the same.
 	TLS TLSPolicy
@@ -240,13 +240,13 @@ func (m *hostMerger) complete(declared *Host) *Host {
 		h.Passthrough = declared.Passthrough
 		h.PassthroughRoute = declared.PassthroughRoute
 	default:
-		h.Rules = withoutHTTPSRedirects(m.rules(lineage))
+		h.Rules = withSecureCookies(withoutHTTPSRedirects(m.rules(lineage)))
 		h.Certificate = m.inheritCertificate(lineage)
 		h.HSTS = declared.HSTS
 		if declared.ClientAuth.Usable() {
 			h.ClientAuth = declared.ClientAuth
 		} else {
-			h.SharesConnections = h.Certificate != CertificateID{} || h.Name == ""
+			h.SharesConnections = h.Tenant != "" // A reserved name has no tenant.
 		}
 		m.applyTLSPolicy(h, declared.TLS)
 	}
@@ -382,6 +382,22 @@ func withoutHTTPSRedirects(rules []*Rule) []*Rule {
 	return rules
 }
 
+// withSecureCookies keeps browsers from sending the affinity cookies of HTTPS responses over plain HTTP. It
+// modifies the slice, but not the rules.
+func withSecureCookies(rules []*Rule) []*Rule {
+	for i, rule := range rules {
+		if rule.Affinity == nil || rule.Affinity.Cookie == nil || rule.Affinity.Cookie.Secure {
+			continue
+		}
+		cookie := *rule.Affinity.Cookie
+		cookie.Secure = true
+		secure := *rule
+		secure.Affinity = &Affinity{Cookie: &cookie}
+		rules[i] = &secure
+	}
+	return rules
+}
+
 // compareAttachments orders Routes by their right to a hostname. Those in the LoadBalancer's own
 // namespace come first, because a tenant chooses its precedence.
 func compareAttachments(a, b Attachment) int {
@@ -396,8 +412,10 @@ func compareAttachments(a, b Attachment) int {
 func compareRules(a, b *Rule) int {
 	return cmp.Or(
 		trueFirst(a.First, b.First),
+		cmp.Compare(max(b.Rank, RankBeforeExact-1), max(a.Rank, RankBeforeExact-1)),
 		trueFirst(a.PathType == PathExact, b.PathType == PathExact),
 		cmp.Compare(b.Rank, a.Rank),
+		cmp.Compare(b.TieBreaker, a.TieBreaker),
 		trueFirst(a.Method != "", b.Method != ""),
 		cmp.Compare(len(b.Headers), len(a.Headers)),
 		cmp.Compare(len(b.Query), len(a.Query)),

@@ -68,23 +68,35 @@ type Rule struct {
 	IdleTimeout time.Duration
 	// MaxBodyBytes, unless it is 0, rejects larger requests with status 413.
 	MaxBodyBytes int64
-	CORS         *CORS
+
+	// BufferBody gives a body of unknown length a Content-Length, if it has at most MaxBufferedBodyBytes.
+	// Data planes may ignore it.
+	BufferBody bool
+
+	CORS *CORS
 }
+
+// RankBeforeExact is the lowest Match.Rank that wins over exact paths. No path is that long.
+const RankBeforeExact = 4096
 
 // Match selects the requests of a Rule, and sets its position among the rules of a host.
 type Match struct {
 	PathType PathType
 	Path     string
-	// StringPrefix makes a PathPrefix other than "/" match even if its last element continues.
-	StringPrefix bool
+	// RedirectToSlash is true if the path was written with a final slash, which a PathPrefix has lost. A request
+	// without it gets status 301, unless another rule has that path. Data planes may ignore it.
+	RedirectToSlash bool
 	// Method is empty for all methods.
 	Method         string
 	Headers, Query []HeaderMatch
 	// Percent, unless it is 0, makes the rule match only this share of the requests.
 	Percent int
 
-	// Rank orders the paths that are not exact. The highest comes first.
+	// Rank orders the paths. The highest comes first, but exact paths precede all ranks below RankBeforeExact.
 	Rank int
+
+	// TieBreaker orders the paths with the same Rank. The text that sorts last comes first.
+	TieBreaker string
 	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
 	Fallback bool
 	// LastResort marks a rule that only replaces the proxy's own status 404. A host uses its first one.
@@ -136,6 +148,9 @@ type CORS struct {
 	MaxAge                                    time.Duration
 	// AnswerAllPreflights keeps the preflight requests of other origins from the backend.
 	AnswerAllPreflights bool
+
+	// IngressStyle selects v1alpha1.CORSIngress.
+	IngressStyle bool
 }
 
 // Header is an HTTP header. Name is in lower case.
@@ -143,6 +158,9 @@ type Header struct {
 	Name, Value string
 	// Template is true if Value is a valid Template.
 	Template bool
+
+	// SkipErrors leaves a response header out unless the status is a success or a redirect. It excludes Template.
+	SkipErrors bool `json:",omitempty"`
 }
 
 // HeaderChanges removes, replaces and appends headers, in that order.
@@ -180,6 +198,7 @@ type Redirect struct {
 type Response struct {
 	Status   int
 	Location Template
+	Body     string
 }
 
 // Affinity sends related requests to the same endpoint. Exactly one field is set.

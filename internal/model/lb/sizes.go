@@ -12,6 +12,9 @@ const (
 	MaxHeaderCount = 256
 	// MaxShortValueBytes fits a DNS name and a port. See TemplatePart.IsShort.
 	MaxShortValueBytes = 260
+	// MaxBufferedBodyBytes limits the part of a request's body that Rule.BufferBody holds back.
+	MaxBufferedBodyBytes = 2 << 20
+
 	// MaxUserBytes limits a name in a password file.
 	MaxUserBytes = 256
 	// MaxAuthenticatorTemplateBytes limits the results of all templates of an ExternalAuth for one request.

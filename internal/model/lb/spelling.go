@@ -111,9 +111,6 @@ func (f PathForm) spellings(m *Match) string {
 	}
 
 	literal := f.literal(strings.TrimRightFunc(decodePath(m.Path), isSeparator))
-	if m.StringPrefix {
-		return flags + literal + ".*"
-	}
 	if m.PathType == PathPrefix {
 		return flags + literal + f.separator() + ".*"
 	}

@@ -62,6 +62,7 @@ func otherRestrictions(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 	rule.Timeout = nil
 	rule.IdleTimeout = nil
 	rule.MaxBodyBytes = 0
+	rule.BufferBody = false
 	rule.CORS = nil
 	rule.ClientLimits = nil
 	return rule

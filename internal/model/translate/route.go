@@ -94,7 +94,7 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 
 // PreviewRoute is like Route for a caller that knows neither the class nor the Tenant. It assumes that they
 // allow the Route and its hostnames, so its result must not be served.
-func PreviewRoute(r *v1alpha1.Route) *lb.Route {
+func PreviewRoute(r *v1alpha1.Route) (*lb.Route, []lb.Problem) {
 	c := &routeConverter{
 		validator:   &validator{},
 		in:          r,
@@ -107,7 +107,8 @@ func PreviewRoute(r *v1alpha1.Route) *lb.Route {
 			Backends:     map[lb.PoolID]lb.Backend{},
 		},
 	}
-	return c.convert()
+	model := c.convert()
+	return model, c.problems
 }
 
 // RoutePool returns the ID of a backend in the result of Route.

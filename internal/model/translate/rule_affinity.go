@@ -87,6 +87,8 @@ func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 		rule.HTTP1Upgrades = rule.HTTP1Upgrades || c.out.Backends[id.Pool].HTTP2
 	}
 
+	rule.BufferBody = rule.BufferBody && !rule.HTTP1Upgrades // The streams of gRPC need both directions at once.
+
 	for _, id := range rule.Destinations() {
 		backend := c.out.Backends[id.Pool]
 		if rule.Affinity != nil && backend.NodePort {

@@ -16,7 +16,7 @@ func TestChallengePathKeepsItsAuthentication(t *testing.T) {
 		ExternalAuth: &v1alpha1.ExternalAuth{Backend: "web", Path: "/check"},
 		Backend:      "web",
 	}
-	model := translate.PreviewRoute(&v1alpha1.Route{Spec: v1alpha1.RouteSpec{
+	model, _ := translate.PreviewRoute(&v1alpha1.Route{Spec: v1alpha1.RouteSpec{
 		Backends:     []v1alpha1.RouteBackend{{Name: "web", Port: 80}},
 		VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: []string{"a.test"}, Rules: []v1alpha1.RouteRule{rule}}},
 	}})

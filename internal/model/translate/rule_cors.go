@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
@@ -32,6 +33,7 @@ func (c *ruleConverter) convertCORS() error {
 		AllowCredentials:    in.AllowCredentials,
 		MaxAge:              time.Duration(in.MaxAgeSeconds) * time.Second,
 		AnswerAllPreflights: in.AnswerAllPreflights,
+		IngressStyle:        in.Style == v1alpha1.CORSIngress,
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (c *ruleConverter) convertErrorPages() error {
 	if c.in.RewriteHostname != "" {
 		return errors.New("the rule has both error pages and a rewritten hostname; remove one of them")
 	}
-	headers, err := headerChanges(&v1alpha1.HeaderChanges{Set: in.SetHeaders}, isReservedHeader)
+	headers, err := requestHeaderChanges(&v1alpha1.HeaderChanges{Set: in.SetHeaders})
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,12 @@ func (c *ruleConverter) convertErrorPages() error {
 	if backend == (lb.BackendID{}) {
 		return nil
 	}
-	c.out.ErrorPages = &lb.ErrorPages{Backend: backend, ProxyErrorsOnly: in.ProxyErrorsOnly, SetHeaders: headers.Set}
+	c.out.ErrorPages = &lb.ErrorPages{
+		Backend:         backend,
+		ProxyErrorsOnly: in.ProxyErrorsOnly,
+		IncludeRefusals: in.IncludeRefusals,
+		SetHeaders:      headers.Set,
+	}
 	for _, status := range in.StatusCodes {
 		c.out.ErrorPages.Statuses = append(c.out.ErrorPages.Statuses, int(status))
 	}

@@ -14,7 +14,7 @@ import (
 const maxHeaderChangeBytes = 16 << 10
 
 func (c *ruleConverter) convertHeaderChanges() (err error) {
-	c.out.RequestHeaders, err = headerChanges(c.in.RequestHeaders, isReservedHeader)
+	c.out.RequestHeaders, err = requestHeaderChanges(c.in.RequestHeaders)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func shareHeaders(in *v1alpha1.WeightedBackend) (*lb.ShareHeaders, error) {
 	if in.RequestHeaders == nil && in.ResponseHeaders == nil {
 		return nil, nil
 	}
-	request, err := headerChanges(in.RequestHeaders, isReservedHeader)
+	request, err := requestHeaderChanges(in.RequestHeaders)
 	if err != nil {
 		return nil, err
 	}
@@ -36,6 +36,16 @@ func shareHeaders(in *v1alpha1.WeightedBackend) (*lb.ShareHeaders, error) {
 		return nil, err
 	}
 	return &lb.ShareHeaders{Request: request, Response: response}, nil
+}
+
+func requestHeaderChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) {
+	out, err := headerChanges(in, isReservedHeader)
+	for _, h := range slices.Concat(out.Set, out.Add) {
+		if h.SkipErrors {
+			return out, fmt.Errorf("request header %q has skipErrors, which applies only to responses; remove it", h.Name)
+		}
+	}
+	return out, err
 }
 
 func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb.HeaderChanges, error) {
@@ -53,6 +63,9 @@ func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb
 	bytes := 0
 	var templates []lb.Template
 	for _, h := range changed {
+		if h.Template && h.SkipErrors {
+			return out, fmt.Errorf("header %q has both template and skipErrors; remove one of them", h.Name)
+		}
 		if h.Template {
 			templates = append(templates, lb.Template(h.Value))
 		}
@@ -72,7 +85,7 @@ func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb
 
 func convertHeaders(in []v1alpha1.Header) (out []lb.Header) {
 	for _, h := range in {
-		out = append(out, lb.Header{Name: strings.ToLower(h.Name), Value: h.Value, Template: h.Template})
+		out = append(out, lb.Header{Name: strings.ToLower(h.Name), Value: h.Value, Template: h.Template, SkipErrors: h.SkipErrors})
 	}
 	return out
 }

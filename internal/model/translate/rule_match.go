@@ -33,10 +33,11 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 	if in == nil {
 		return lb.Match{PathType: lb.PathPrefix, Path: "/", Rank: len("/"), Fallback: true}
 	}
-	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Rank: int(in.Rank)}
+	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Rank: int(in.Rank), TieBreaker: in.TieBreaker}
+	endsWithSlash := strings.HasSuffix(in.Value, "/") && strings.Trim(in.Value, "/") != ""
+	m.RedirectToSlash = in.RedirectToSlash && endsWithSlash && m.PathType != lb.PathRegex
 	if m.PathType == lb.PathPrefix {
 		m.Path = cmp.Or(strings.TrimRight(in.Value, "/"), "/")
-		m.StringPrefix = in.StringPrefix && m.Path != "/" && m.Path == in.Value
 	}
 	if m.Rank == 0 {
 		m.Rank = len(m.Path)

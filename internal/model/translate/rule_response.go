@@ -23,6 +23,6 @@ func (c *ruleConverter) convertResponse() error {
 	if err := checkMessageTemplates(location); err != nil {
 		return err
 	}
-	c.out.Response = &lb.Response{Status: int(in.StatusCode), Location: location}
+	c.out.Response = &lb.Response{Status: int(in.StatusCode), Location: location, Body: in.Body}
 	return nil
 }

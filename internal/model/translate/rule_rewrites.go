@@ -19,7 +19,7 @@ var (
 
 func (c *ruleConverter) convertRewrites() error {
 	in := c.in
-	if in.RewritePrefix != "" && (in.RewritePath != "" || c.out.PathType != lb.PathPrefix || c.out.StringPrefix) {
+	if in.RewritePrefix != "" && (in.RewritePath != "" || c.out.PathType != lb.PathPrefix) {
 		return errors.New("rewritePrefix needs a path of type Prefix, and excludes rewritePath; correct the rule")
 	}
 	hostname := in.RewriteHostname

@@ -42,8 +42,10 @@ const validHosts = `
     timeout: 30s
     idleTimeout: 1m
     maxBodyBytes: 1024
+    bufferBody: true
     sourceRanges: [192.0.2.0/24]
     cors:
+      style: Ingress
       allowOrigins: ["*"]
       wildcardDepth: AnyLabels
       answerAllPreflights: true
@@ -74,13 +76,16 @@ const validHosts = `
 - rules:
   - denyHost: true
 - rules:
-  - path: {type: Prefix, value: /a, stringPrefix: true}
+  - path: {type: Prefix, value: /a/, redirectToSlash: true, tieBreaker: /a/}
     backend: web
 - rules:
   - {backend: web, clientAuth: true}
 - rules:
-  - response: {statusCode: 301, location: "https://${host}/"}
+  - response: {statusCode: 301, location: "https://${host}/", body: a}
+    responseHeaders: &skipping {set: [{name: a, value: b, skipErrors: true}], add: [{name: a, value: b, skipErrors: true}]}
     deniedSourceRanges: [192.0.2.0/24]
+- rules:
+  - split: [{backend: web, weight: 1, responseHeaders: *skipping}]
 - rules:
   - backend: web
     affinity: {header: X-Session}
@@ -101,7 +106,7 @@ const validHosts = `
     mirrorHostname: test.example.com
     responseRewrites: [{target: Location, from: /a, to: /b}]
     compression: {encodings: [gzip]}
-    errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: "${host}", template: true}]}
+    errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, includeRefusals: true, setHeaders: [{name: a, value: "${host}", template: true}]}
 `
 
 func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
@@ -141,6 +146,10 @@ func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 	// Passthrough shares its type with split, but has no headers and no failover.
 	ignored = slices.DeleteFunc(ignored, func(path string) bool {
 		return path == "Passthrough.Priority" || strings.HasPrefix(path, "Passthrough.") && strings.Contains(path, "Headers.")
+	})
+	// Requests share their type of header with responses, but have no status.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool {
+		return strings.HasSuffix(path, ".SkipErrors") && !strings.Contains(path, ".ResponseHeaders.")
 	})
 	// The version only gives the Route a new generation. The proxies load the passwords separately.
 	ignored = slices.DeleteFunc(ignored, func(path string) bool { return path == "Rules.BasicAuth.CredentialsVersion" })

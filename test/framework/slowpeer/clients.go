@@ -24,6 +24,8 @@ import (
 const (
 	// warmUpBytes is how much a transfer moves before it stalls. The kernel enlarges its buffers meanwhile.
 	warmUpBytes = 8 << 20
+	// chunkedBytes is a little less than the proxy buffers of a body without a length.
+	chunkedBytes = 2<<20 - 1024
 	// endless is more than any transfer moves.
 	endless = 1 << 40
 	// streamsPerConnection is Fairlead's limit for HTTP/2.
@@ -81,11 +83,13 @@ func HangingRequests(largeHeaders int) Attack {
 	return Attack{Name: "hanging requests", IsBurst: true, bytesPerConnection: 12 << 20, open: open, usesTLS: true}
 }
 
-// Attacks returns each Attack that fills buffers or connections. The Target must compress text with zstd if a client asks for that.
+// Attacks returns each Attack that fills buffers or connections. The Target must compress text with zstd if a client
+// asks for that, and must buffer chunked request bodies.
 func Attacks() []Attack {
 	return []Attack{
 		Downloads(),
 		Uploads(),
+		{Name: "chunked uploads", bytesPerConnection: chunkedBytes, open: stallChunkedUpload},
 		Streams(),
 		{Name: "complete responses", IsBurst: true, bytesPerConnection: 7 << 20, open: stallStreams(48<<10, ""), usesTLS: true},
 		{Name: "compressed responses", IsBurst: true, bytesPerConnection: 48 << 20, open: stallStreams(endless, "zstd"), usesTLS: true},
@@ -178,6 +182,13 @@ func stallUpload(_ context.Context, c net.Conn, host string) error {
 			return err
 		}
 	}
+}
+
+// stallChunkedUpload sends the start of a body, for whose end the proxy then waits.
+func stallChunkedUpload(_ context.Context, c net.Conn, host string) error {
+	fmt.Fprintf(c, "POST /upload HTTP/1.1\r\nHost: %s\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", host, chunkedBytes)
+	_, err := c.Write(make([]byte, chunkedBytes))
+	return err
 }
 
 // stallStreams requests responses of the given size on HTTP/2 streams that have no window for a body.

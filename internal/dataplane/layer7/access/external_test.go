@@ -142,7 +142,7 @@ func TestExpressionsOfAnAuthenticatorsHostHaveABudget(t *testing.T) {
 // An application that answers every path with status 200 must not take the authenticator's place.
 func TestAuthenticatorsRuleMatchesAsForAClient(t *testing.T) {
 	for path, match := range map[lb.Template]lb.Match{
-		"/oauth2/auth":  {PathType: lb.PathPrefix, Path: "/oauth", StringPrefix: true},
+		"/oauth2/auth":  {PathType: lb.PathPrefix, Path: "/oauth2"},
 		"//oauth2/auth": {PathType: lb.PathPrefix, Path: "/oauth2"},
 		"/oauth2//auth": {PathType: lb.PathExact, Path: "/oauth2/auth"},
 	} {

@@ -239,8 +239,8 @@ func (t *tenant) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]s
 		matches = path == rule.Path
 	case rule.PathType == lb.PathRegex:
 		return t.matchExpression(ctx, rule.Path, path)
-	case rule.Path == "/" || rule.StringPrefix:
-		matches = strings.HasPrefix(path, rule.Path)
+	case rule.Path == "/":
+		matches = true
 	default:
 		matches = strings.HasPrefix(path+"/", rule.Path+"/")
 	}

@@ -97,7 +97,7 @@ func matchesPath(rule *lb.Rule, path string) bool {
 		want = rule.Path
 	}
 	rest, ok := strings.CutPrefix(path, want)
-	return ok && (rest == "" || rule.PathType == lb.PathPrefix && (want == "/" || rule.StringPrefix || rest[0] == '/'))
+	return ok && (rest == "" || rule.PathType == lb.PathPrefix && (want == "/" || rest[0] == '/'))
 }
 
 // normalize resolves dot segments and repeated slashes. An encoded slash is not a separator.

@@ -101,6 +101,11 @@ func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
 		c.RequireClientCertificate = wrapperspb.Bool(!l.AllowUnverifiedClients)
 		c.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: validation}
 	}
+
+	if common := c.CommonTlsContext; common.ValidationContextType != nil {
+		common.TlsParams = cmp.Or(common.TlsParams, &tlsv3.TlsParameters{})
+		common.TlsParams.SignatureAlgorithms = peerSignatureAlgorithms()
+	}
 	return c
 }
 

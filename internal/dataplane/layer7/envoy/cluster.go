@@ -228,7 +228,12 @@ func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
 func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
 	common := &tlsv3.CommonTlsContext{
 		AlpnProtocols: alpn,
-		TlsParams:     &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3},
+		TlsParams: &tlsv3.TlsParameters{
+			TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3,
+			// With TLS 1.2, a backend can use a certificate only if its curve is in this list.
+			EcdhCurves:          []string{"X25519", "P-256", "P-384", "P-521"},
+			SignatureAlgorithms: peerSignatureAlgorithms(),
+		},
 	}
 	if b.Verify == nil {
 		return &tlsv3.UpstreamTlsContext{CommonTlsContext: common, Sni: b.ServerName}

@@ -26,10 +26,11 @@ type ruleFeature struct {
 // ruleFeatures is in the order of the filter chain, so the access restrictions come first.
 var ruleFeatures = []ruleFeature{
 	{implements: matchFeatures, apply: applyMatch},
+	// Preflight requests have no credentials, and reach no backend.
+	{implements: lb.FeatureCORS, apply: applyCORS, filter: &corsFilter},
 	{implements: lb.FeatureDeniedSources, apply: applyDeniedSources, filter: &deniedSourcesFilter},
 	{implements: lb.FeatureSourceRanges, apply: applySourceRanges, filter: &ruleSourcesFilter},
-	{implements: lb.FeatureCORS, apply: applyCORS, filter: &corsFilter},
-	// Preflight requests have no credentials. The limits also apply to attempts to guess a password.
+	// The limits also apply to attempts to guess a password.
 	{implements: lb.FeatureClientLimits, apply: applyClientLimits, filter: &clientLimitsFilter},
 	{implements: lb.FeatureHeaderChanges, apply: applyHeaderAliases, filter: &headerAliasesFilter},
 	{implements: lb.FeatureAuthentication, apply: applyAuthentication, filter: &authenticationFilter},
@@ -81,12 +82,13 @@ func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Con
 
 // httpFilterChain returns the filters for requests and upgrades.
 func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
-	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &checksFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter}
+	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &checksFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter, &refusalPagesFilter}
 	for _, f := range ruleFeatures {
 		if f.filter != nil {
 			filters = append(filters, f.filter)
 		}
 	}
+	filters = append(filters, &holdBodyFilter, &bodyLengthFilter)
 	if usesReconnectFilter(l) {
 		filters = append(filters, &reconnectFilter)
 	}

@@ -27,9 +27,18 @@ func exampleRules() []*lb.Rule {
 			Add:    []lb.Header{{Name: "d", Value: "${host}", Template: true}},
 		}
 	}
+	skipping := lb.HeaderChanges{
+		Set: []lb.Header{{Name: "b", Value: "c", SkipErrors: true}},
+		Add: []lb.Header{{Name: "d", Value: "e", SkipErrors: true}},
+	}
 	return []*lb.Rule{{
-		Match:   lb.Match{PathType: lb.PathPrefix, Path: "/shop", StringPrefix: true},
-		Backend: web,
+		Match:           lb.Match{PathType: lb.PathPrefix, Path: "/shop"},
+		Backend:         web,
+		BufferBody:      true,
+		CORS:            &lb.CORS{AllowOrigins: []string{"*"}, IngressStyle: true},
+		ResponseHeaders: skipping,
+	}, {
+		Split: []lb.Share{{Backend: web, Weight: 1, Headers: &lb.ShareHeaders{Response: skipping}}},
 	}, {
 		Tenant: "blue",
 		Route:  "shop",
@@ -90,7 +99,7 @@ func exampleRules() []*lb.Rule {
 	}, {
 		Redirect: &lb.Redirect{Scheme: "https", Port: 8443, Status: http.StatusFound},
 	}, {
-		Response:      &lb.Response{Status: http.StatusFound, Location: "/a"},
+		Response:      &lb.Response{Status: http.StatusFound, Location: "/a", Body: "a"},
 		DeniedSources: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
 	}, {
 		Backend:  web,
@@ -107,7 +116,7 @@ func exampleRules() []*lb.Rule {
 		Retry:          &lb.Retry{Attempts: 2, IdempotentOnly: true},
 		Mirrors:        []lb.Share{{Backend: web, Weight: 10}},
 		MirrorHostname: "b.test",
-		ErrorPages:     &lb.ErrorPages{Backend: web, Statuses: []int{404}, ProxyErrorsOnly: true, SetHeaders: changes().Set},
+		ErrorPages:     &lb.ErrorPages{Backend: web, Statuses: []int{404}, ProxyErrorsOnly: true, IncludeRefusals: true, SetHeaders: changes().Set},
 	}, {
 		Backend:          web,
 		ResponseRewrites: []lb.ResponseRewrite{{Target: lb.RewriteLocation, From: "/a", To: "/b"}},
@@ -118,10 +127,12 @@ func exampleRules() []*lb.Rule {
 }
 
 func TestEveryFieldOfARuleReachesEnvoy(t *testing.T) {
-	// Package layer7 applies the first six before a rule gets here. Mirrors share their type with Split.
-	irrelevant := regexp.MustCompile(`^(Match\.(Rank|Fallback|First|Canary|ToMain|LastResort)|Split\.Priority|Mirrors\.(Priority|Headers\..*))$`)
+	// Package layer7 applies the first seven before a rule gets here. Mirrors share their type with Split.
+	irrelevant := regexp.MustCompile(`^(Match\.(Rank|TieBreaker|Fallback|First|Canary|ToMain|LastResort)|Split\.Priority|Mirrors\.(Priority|Headers\..*))$`)
 	ignored := fields.Ignored(exampleRules, func(rule *lb.Rule) any { return encodeRule(&lb.Host{}, rule) })
 	ignored = slices.DeleteFunc(ignored, irrelevant.MatchString)
+	// Requests have no status. The redirect to a slash depends on the other rules, so the table adds it.
+	ignored = slices.DeleteFunc(ignored, regexp.MustCompile(`(Request|RequestHeaders|SetHeaders)\.(\w+\.)?SkipErrors$|\.RedirectToSlash$`).MatchString)
 	// Envoy reads Host.ClientAuth instead.
 	ignored = slices.DeleteFunc(ignored, regexp.MustCompile(`^ClientAuth\b`).MatchString)
 	if len(ignored) > 0 {

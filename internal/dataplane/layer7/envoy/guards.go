@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"net/http"
+	"slices"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -27,7 +29,30 @@ func encodeStep(h *lb.Host, step lb.Step) []byte {
 		}
 		return refuse(h, &guard, step.Guard.Status(), layer7.GuardReason(step.Guard))
 	}
-	return append(refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule)...)
+	return slices.Concat(redirectToSlash(h, step.Rule), refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule))
+}
+
+// redirectToSlash returns a VirtualHost message that implements lb.Match.RedirectToSlash, or nil.
+func redirectToSlash(h *lb.Host, rule *lb.Rule) []byte {
+	if !rule.RedirectToSlash {
+		return nil
+	}
+	bare := strings.TrimSuffix(rule.Path, "/")
+	servesBare := func(other *lb.Rule) bool {
+		return other.Path == bare && other.PathType != lb.PathRegex && !other.RedirectToSlash
+	}
+	if slices.ContainsFunc(h.Rules, servesBare) {
+		return nil
+	}
+
+	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{{
+		Name:  routeName(rule.Tenant, rule.Route),
+		Match: &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Path{Path: bare}, Headers: hostConditions(h)},
+		Action: &routev3.Route_Redirect{Redirect: &routev3.RedirectAction{
+			PathRewriteSpecifier: &routev3.RedirectAction_PathRedirect{PathRedirect: bare + "/"},
+		}},
+		Metadata: reasonMetadata(layer7.ReasonRedirect),
+	}}})
 }
 
 // refuse returns a VirtualHost message with a route that answers the requests of a rule with a status, if

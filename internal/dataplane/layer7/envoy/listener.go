@@ -161,7 +161,7 @@ func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
 			l.tables = append(l.tables, l.tlsTable(h, header))
 		}
 	}
-	l.tables = append(l.tables, l.sharedTables(chains, header)...)
+	l.tables = append(l.tables, l.sharedTables(chains, withoutSNI, header)...)
 	if withoutSNI != nil {
 		l.addChain(withoutSNI)
 	}

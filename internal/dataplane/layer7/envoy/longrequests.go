@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/model/lb"
 )
 
 // Envoy's only way to list running requests is a periodic access log. Every connection manager and TCP proxy
@@ -128,9 +129,14 @@ func (l *longRequests) recordHTTP(entry *datav3.HTTPAccessLogEntry) {
 		unsent(entry.GetRequest().GetRequestBodyBytes(), common.GetUpstreamWireBytesSent())
 
 	// A body that Envoy discards is never sent, but takes no memory.
+	bytes = min(bytes, 2*streamWindowBytes)
+	if common.GetCustomTags()[reasonKey] == bufferedMark {
+		// Envoy can keep such a body after it has sent it, for a retry or because the backend does not read it.
+		bytes += int64(min(entry.GetRequest().GetRequestBodyBytes(), lb.MaxBufferedBodyBytes))
+	}
 	l.record(common, layer7.LongRequest{
 		Route:       parseRouteName(common.GetRouteName()),
-		Unsent:      min(bytes, 2*streamWindowBytes),
+		Unsent:      bytes,
 		HeaderBytes: int64(entry.GetRequest().GetRequestHeadersBytes()),
 	})
 }

@@ -92,10 +92,20 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	for _, f := range ruleFeatures {
 		f.apply(route, rule)
 	}
-	if rule.HTTP1Upgrades && route.GetRoute() != nil {
-		return encode(&routev3.VirtualHost{Routes: []*routev3.Route{upgradeRoute(route, rule), route}})
+	routes := corsRoutes(route, rule.CORS)
+	switch {
+	case route.GetRoute() == nil:
+	case rule.HTTP1Upgrades:
+		routes = append(routes, upgradeRoute(route, rule))
+	case rule.BufferBody:
+		routes = append(routes, bufferingRoute(route))
 	}
-	return encode(&routev3.VirtualHost{Routes: resetRedirectPort(h, route)})
+
+	host := &routev3.VirtualHost{}
+	for _, r := range append(routes, route) {
+		host.Routes = append(host.Routes, resetRedirectPort(h, r)...)
+	}
+	return encode(host)
 }
 
 func directResponse(status uint32) *routev3.Route_DirectResponse {

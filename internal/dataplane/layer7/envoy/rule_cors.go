@@ -1,24 +1,28 @@
 package envoy
 
 import (
-	"regexp"
-	"slices"
+	"net/http"
 	"strconv"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// corsFilter ignores the routes without a backend, and never sends the origin "*". With lb.CORS.IngressStyle,
+// further routes handle those cases. The filter precedes the access restrictions, because a script can read their
+// responses only with its headers.
 var corsFilter = httpFilter{name: "cors", config: &corsv3.Cors{}}
 
 func applyCORS(route *routev3.Route, rule *lb.Rule) {
 	c := rule.CORS
-	if c == nil {
+	if c == nil || sendsWildcardOrigin(c) {
 		return
 	}
 	settings := &corsv3.CorsPolicy{
@@ -40,27 +44,86 @@ func applyCORS(route *routev3.Route, rule *lb.Rule) {
 // applyVaryOrigin must run after applyHeaderChanges. It also marks the responses to requests without an allowed
 // origin, which a cache must not reuse for one.
 func applyVaryOrigin(route *routev3.Route, rule *lb.Rule) {
-	if rule.CORS != nil {
+	if rule.CORS != nil && !sendsWildcardOrigin(rule.CORS) {
 		vary := lb.HeaderChanges{Add: []lb.Header{{Name: "vary", Value: "Origin"}}}
 		route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, headersToAdd(vary)...)
 	}
 }
 
 func originMatchers(c *lb.CORS) (matchers []*matcherv3.StringMatcher) {
-	if slices.Contains(c.AllowOrigins, "*") {
+	if c.AllowsAnyOrigin() {
 		return []*matcherv3.StringMatcher{regexMatcher(".*")}
 	}
-	labels := `[A-Za-z0-9-]+`
-	if c.OriginDepth == lb.AnyLabels {
-		labels = `[A-Za-z0-9.-]+`
-	}
+
 	for _, origin := range c.AllowOrigins {
-		before, after, hasWildcard := strings.Cut(origin, "*")
-		if hasWildcard {
-			matchers = append(matchers, regexMatcher(regexp.QuoteMeta(before)+labels+regexp.QuoteMeta(after)))
-		} else {
-			matchers = append(matchers, exactMatcher(origin))
+		if strings.Contains(origin, "*") {
+			matchers = append(matchers, regexMatcher(c.OriginPattern(origin)))
+			continue
 		}
+		matcher := exactMatcher(origin)
+		matcher.IgnoreCase = c.IngressStyle
+		matchers = append(matchers, matcher)
 	}
 	return matchers
+}
+
+func sendsWildcardOrigin(c *lb.CORS) bool { return c.IngressStyle && c.AllowsAnyOrigin() }
+
+// corsRoutes returns the routes that precede route, for the cases that corsFilter cannot handle. It can add
+// headers to route.
+func corsRoutes(route *routev3.Route, c *lb.CORS) (routes []*routev3.Route) {
+	switch {
+	case c == nil || !c.IngressStyle:
+		return nil
+	case c.AllowsAnyOrigin():
+		addCORSHeaders(route, c, "*")
+		return []*routev3.Route{preflightRoute(route)}
+	case route.GetRoute() != nil:
+		return nil
+	}
+
+	for _, origins := range c.OriginExpressions() {
+		allowed := proto.CloneOf(route)
+		allowed.Match.Headers = append(allowed.Match.Headers, headerMatcher("origin", regexMatcher(origins)))
+		addCORSHeaders(allowed, c, "%REQ(ORIGIN)%")
+		routes = append(routes, preflightRoute(allowed), allowed)
+	}
+	return routes
+}
+
+// addCORSHeaders takes the format string for the allowed origin.
+func addCORSHeaders(route *routev3.Route, c *lb.CORS, origin string) {
+	set := func(name, format string) {
+		if format != "" {
+			route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, setHeader("access-control-"+name, format))
+		}
+	}
+
+	set("allow-origin", origin)
+	set("allow-methods", escapeFormat(c.AllowMethods))
+	set("allow-headers", escapeFormat(c.AllowHeaders))
+	set("expose-headers", escapeFormat(c.ExposeHeaders))
+	set("max-age", strconv.Itoa(int(c.MaxAge.Seconds())))
+	if c.AllowCredentials {
+		set("allow-credentials", "true")
+	}
+}
+
+// preflightRoute answers the OPTIONS requests of a route that has CORS headers. It has no access
+// restrictions, because browsers send no credentials with these requests.
+func preflightRoute(original *routev3.Route) *routev3.Route {
+	route := &routev3.Route{
+		Name:     original.Name,
+		Match:    proto.CloneOf(original.Match),
+		Action:   directResponse(http.StatusNoContent),
+		Metadata: reasonMetadata(layer7.ReasonPreflight),
+	}
+	route.Match.Headers = append(route.Match.Headers, headerMatcher(":method", exactMatcher(http.MethodOptions)))
+
+	for _, option := range original.ResponseHeadersToAdd {
+		if name := option.Header.Key; name != "location" && name != requestDurationHeader {
+			route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, option)
+		}
+	}
+	return route
 }

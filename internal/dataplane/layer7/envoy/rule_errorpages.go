@@ -31,13 +31,17 @@ const (
 	durationUnit          = "ms"
 )
 
-// errorPagesFilter must follow the filters that restrict access. It ignores requests that it has not seen.
-var errorPagesFilter = httpFilter{name: "error-pages", config: &customresponsev3.CustomResponse{}}
+// These filters ignore the requests that they have not seen. errorPagesFilter follows the filters that restrict
+// access. refusalPagesFilter precedes them, and replaces it for lb.ErrorPages.IncludeRefusals.
+var (
+	errorPagesFilter   = httpFilter{name: "error-pages", config: &customresponsev3.CustomResponse{}}
+	refusalPagesFilter = httpFilter{name: "refusal-pages", config: &customresponsev3.CustomResponse{}}
+)
 
 // applyErrorPages must run after applyHeaderChanges.
 func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 	pages := rule.ErrorPages
-	if pages == nil || route.GetRoute() == nil {
+	if pages == nil || route.GetRedirect() != nil {
 		return
 	}
 
@@ -70,7 +74,11 @@ func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 	duration := setHeader(requestDurationHeader, "%REQUEST_DURATION%"+durationUnit)
 	route.ResponseHeadersToAdd = append(route.ResponseHeadersToAdd, duration)
 	markFilter.enable(route, markOriginal())
-	errorPagesFilter.enable(route, &customresponsev3.CustomResponse{
+	filter := &errorPagesFilter
+	if pages.IncludeRefusals {
+		filter = &refusalPagesFilter
+	}
+	filter.enable(route, &customresponsev3.CustomResponse{
 		CustomResponseMatcher: &xdsmatcherv3.Matcher{MatcherType: &xdsmatcherv3.Matcher_MatcherList_{MatcherList: list}},
 	})
 }

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -41,7 +42,24 @@ func headerFormat(h lb.Header) string {
 	if h.Template {
 		return templateFormat(lb.Template(h.Value))
 	}
+	if h.SkipErrors {
+		return "%CEL(response.code in [200, 201, 204, 206, 301, 302, 303, 304, 307, 308] ? " + quoteForCEL(h.Value) + " : '')%"
+	}
 	return escapeFormat(h.Value)
+}
+
+// quoteForCEL returns a string literal for ASCII text. It escapes the characters that are special in CEL, or in
+// the format string around it.
+func quoteForCEL(text string) string {
+	var quoted strings.Builder
+	for _, c := range []byte(text) {
+		if strings.IndexByte(`'"\%()`, c) >= 0 {
+			fmt.Fprintf(&quoted, `\x%02x`, c)
+		} else {
+			quoted.WriteByte(c)
+		}
+	}
+	return "'" + quoted.String() + "'"
 }
 
 // headersToRemove includes the headers whose new value can be empty, because Envoy keeps the previous one in

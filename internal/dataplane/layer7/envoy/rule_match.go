@@ -18,7 +18,7 @@ func applyMatch(route *routev3.Route, rule *lb.Rule) {
 		match.PathSpecifier = &routev3.RouteMatch_Path{Path: rule.Path}
 	case rule.PathType == lb.PathRegex:
 		match.PathSpecifier = &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: rule.Path}}
-	case rule.Path == "/" || rule.StringPrefix:
+	case rule.Path == "/":
 		match.PathSpecifier = &routev3.RouteMatch_Prefix{Prefix: rule.Path}
 	default:
 		match.PathSpecifier = &routev3.RouteMatch_PathSeparatedPrefix{PathSeparatedPrefix: rule.Path}

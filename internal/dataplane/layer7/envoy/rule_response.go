@@ -14,6 +14,9 @@ func applyResponse(route *routev3.Route, rule *lb.Rule) {
 		return
 	}
 	action.Status = uint32(rule.Response.Status)
+	if rule.Response.Body != "" {
+		action.Body = inline([]byte(rule.Response.Body))
+	}
 	route.Metadata = reasonMetadata(layer7.ReasonFixedResponse)
 	if rule.Response.Location != "" {
 		route.Metadata = reasonMetadata(layer7.ReasonRedirect)

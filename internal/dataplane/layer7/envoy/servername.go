@@ -25,10 +25,12 @@ func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xds
 	var wildcards []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher
 	refuse := useChain(closeChain)
 	fallback := refuse
-	for _, h := range hostsToMatch(l.source.Hosts, chains) {
+	for _, h := range hostsToMatch(l.source.Hosts, chains, withoutSNI.isSelfSigned()) {
 		chain := refuse
 		if chains[h] != nil {
 			chain = useChain(chains[h].Name)
+		} else if withoutSNI.isSelfSigned() && servesClientsWithoutSNI(l.source, h) {
+			chain = useChain(withoutSNI.Name)
 		}
 		switch {
 		case h.Name == "":
@@ -41,9 +43,11 @@ func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xds
 	}
 
 	if withoutSNI != nil {
+		fallback = useChain(withoutSNI.Name)
+	}
+	if withoutSNI != nil && !withoutSNI.isSelfSigned() {
 		anyName := &xdsmatcherv3.Matcher_MatcherList_FieldMatcher{Predicate: matchesServerName(".+"), OnMatch: refuse}
 		wildcards = append(wildcards, anyName)
-		fallback = useChain(withoutSNI.Name)
 	}
 
 	// Each step is the OnNoMatch of the one before it. Envoy rejects an empty list or map.
@@ -59,15 +63,15 @@ func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xds
 }
 
 // hostsToMatch returns the hosts that need an entry in the matcher. The longest name is first, because
-// the first wildcard that matches wins.
-func hostsToMatch(hosts []*lb.Host, chains hostChains) (needed []*lb.Host) {
+// the first wildcard that matches wins. hasSelfSigned is true if the other names get the generatedCertificate.
+func hostsToMatch(hosts []*lb.Host, chains hostChains, hasSelfSigned bool) (needed []*lb.Host) {
 	hasCatchAll := slices.ContainsFunc(hosts, func(h *lb.Host) bool {
 		return chains[h] != nil && (h.Name == "" || lb.IsWildcard(h.Name))
 	})
 	for _, h := range hosts {
-		// A host without a chain needs an entry only to keep its clients from a wildcard or default host.
+		// A host without a chain needs an entry only to keep its clients from another chain.
 		// Otherwise it is left out, so that adding it does not update the listener.
-		if chains[h] != nil || hasCatchAll && !usesListenerChain(h) {
+		if chains[h] != nil || hasCatchAll && !usesListenerChain(h) || hasSelfSigned && !h.SharesConnections {
 			needed = append(needed, h)
 		}
 	}

@@ -17,7 +17,7 @@ func (l *listener) sharedTableName(tenant lb.TenantID) string {
 }
 
 // sharedTables returns a table for each tenant that has a filter chain with SharesConnections.
-func (l *listener) sharedTables(chains hostChains, header []byte) (tables []*resource) {
+func (l *listener) sharedTables(chains hostChains, withoutSNI *filterChain, header []byte) (tables []*resource) {
 	var tenants []lb.TenantID
 	hosts := map[lb.TenantID][]*lb.Host{}
 	patterns := map[string]lb.TenantID{}
@@ -25,7 +25,8 @@ func (l *listener) sharedTables(chains hostChains, header []byte) (tables []*res
 		if !h.SharesConnections {
 			continue
 		}
-		if _, listed := hosts[h.Tenant]; !listed && chains[h] != nil {
+		hasChain := chains[h] != nil || withoutSNI != nil && withoutSNI.tenant == h.Tenant
+		if _, listed := hosts[h.Tenant]; !listed && hasChain {
 			tenants = append(tenants, h.Tenant)
 			hosts[h.Tenant] = nil
 		}

@@ -25,9 +25,10 @@ func TestSharedTableServesOnlyTheSharingHostsOfItsTenant(t *testing.T) {
 
 	const table = secureName + "/_blue"
 	f.expect("own host", f.routes(table, "a.test"), "/>http/blue/a")
-	for _, domain := range []string{"guest.w.test", "private.w.test", "*"} {
+	for _, domain := range []string{"guest.w.test", "private.w.test"} {
 		f.expect(domain, f.routes(table, domain), "/>421")
 	}
+	f.expect("IP addresses, and other names", f.routes(table, "*"), "/>404", "/>421")
 	f.expect("host in the guest's table", f.routes(secureName+"/_green", "a.test"))
 	if f.get(secretType, secretName(generatedCertificate())) == nil {
 		t.Error("clients without SNI get no certificate")

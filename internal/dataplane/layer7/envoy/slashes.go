@@ -127,7 +127,8 @@ func matchRepeatedSlashes(depth int) *routev3.RouteMatch {
 	}
 }
 
-// servedRoutes omits the routes that only answer with a status, on which further filters do no harm.
+// servedRoutes omits the routes that only answer or redirect, on which further filters do no harm. It also omits
+// those that buffer bodies, so a request whose slashes are merged is streamed.
 func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 	var all routev3.VirtualHost
 	for _, part := range parts {
@@ -139,7 +140,8 @@ func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 		removeCompression(route) // Rules that differ in it must not cause a redirect.
 	}
 	return slices.DeleteFunc(all.Routes, func(r *routev3.Route) bool {
-		return r.GetDirectResponse() != nil && len(r.TypedPerFilterConfig) == 0
+		answersItself := r.GetRoute() == nil && len(r.TypedPerFilterConfig) == 0
+		return answersItself || buffersBodies(r)
 	})
 }
 

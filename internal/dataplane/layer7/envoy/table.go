@@ -214,7 +214,9 @@ func (l *listener) virtualHostsFor(hosts []*lb.Host, serves func(*lb.Host) bool,
 		}
 	}
 	if misdirectOthers {
-		foreignDomains = append(foreignDomains, "*")
+		// No other connection could serve a request that names only an address, as those of health checks do.
+		namesAddress := headerMatcher(":authority", regexMatcher(`[\d.:]+|\[.*`))
+		all = append(all, virtualHost([]string{"*"}, respond(http.StatusNotFound, namesAddress), misdirected)...)
 	}
 	if len(foreignDomains) > 0 {
 		all = append(all, virtualHost(foreignDomains, misdirected)...)

@@ -31,3 +31,13 @@ func tlsParameters(policy lb.TLSPolicy) *tlsv3.TlsParameters {
 		EcdhCurves:                strings.FieldsFunc(policy.Curves, isColon),
 	}
 }
+
+// peerSignatureAlgorithms returns Envoy's defaults, and those for certificates with P-521 and Ed25519 keys.
+func peerSignatureAlgorithms() []string {
+	return []string{
+		"ecdsa_secp256r1_sha256", "rsa_pss_rsae_sha256", "rsa_pkcs1_sha256",
+		"ecdsa_secp384r1_sha384", "rsa_pss_rsae_sha384", "rsa_pkcs1_sha384",
+		"ecdsa_secp521r1_sha512", "rsa_pss_rsae_sha512", "rsa_pkcs1_sha512",
+		"ed25519", "rsa_pkcs1_sha1",
+	}
+}

@@ -9,18 +9,21 @@ import (
 
 // Clients without SNI connect to the host for unlisted names. If that has no certificate, they get a filter
 // chain of their own. It uses the shared table of the listener's tenant, whose quota it counts toward.
+//
+// As in ingress-nginx, that chain also serves the hosts without a certificate and the unlisted names, if its
+// certificate is self-signed. CDNs and health checks often do not verify certificates.
 
 // generatedCertificate identifies a self-signed certificate that is valid for no hostname.
 func generatedCertificate() lb.CertificateID { return lb.CertificateID{Name: "generated"} }
 
 func servesClientsWithoutSNI(l *layer7.Listener, h *lb.Host) bool {
-	return l.TLS && h.SharesConnections && h.Tenant == l.ID.Tenant && h.Certificate != lb.CertificateID{}
+	return l.TLS && h.SharesConnections && h.Tenant == l.ID.Tenant
 }
 
 // chainWithoutSNI returns the filter chain for the clients without SNI, or nil if none is needed.
 func (l *listener) chainWithoutSNI(chains hostChains) *filterChain {
 	hosts := l.source.Hosts
-	first := slices.IndexFunc(hosts, func(h *lb.Host) bool { return chains[h] != nil && servesClientsWithoutSNI(l.source, h) })
+	first := slices.IndexFunc(hosts, func(h *lb.Host) bool { return servesClientsWithoutSNI(l.source, h) })
 	if first < 0 || hosts[0].Name == "" && chains[hosts[0]] != nil {
 		return nil
 	}
@@ -33,6 +36,11 @@ func (l *listener) chainWithoutSNI(chains hostChains) *filterChain {
 		return nil
 	}
 	return l.chain(&lb.Host{Tenant: l.source.ID.Tenant, Certificate: certificate, SharesConnections: true, TLS: hosts[first].TLS})
+}
+
+// isSelfSigned reports whether c has only the generatedCertificate. c can be nil.
+func (c *filterChain) isSelfSigned() bool {
+	return c != nil && slices.Equal(c.certificates, []lb.CertificateID{generatedCertificate()})
 }
 
 // addGeneratedCertificate must follow buildSecrets.

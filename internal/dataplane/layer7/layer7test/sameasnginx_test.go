@@ -27,7 +27,7 @@ import (
 
 const differencesPage = "../../../../docs/reference/nginx-differences.md"
 
-// Each known difference is the title of a row on differencesPage, which gives the reason.
+// Each known difference is the title of a row on differencesPage, which is generated from the table of differences.
 const (
 	normalizedPaths = "Normalized paths"
 	repeatedSlashes = "Repeated slashes"

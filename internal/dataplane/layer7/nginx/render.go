@@ -313,8 +313,6 @@ func pathPattern(rule *lb.Rule) string {
 		return "^" + quote(path) + `\z`
 	case path == "/":
 		return "^/"
-	case rule.StringPrefix:
-		return "^" + quote(path)
 	}
 	return "^" + quote(path) + `(?:/|\z)`
 }

@@ -87,7 +87,7 @@ func conditions(r *lb.Rule) []condition {
 		return nil
 	case r.PathType == lb.PathExact:
 		return []condition{{"exact", r.Path}}
-	case r.Path == "/" || r.StringPrefix:
+	case r.Path == "/":
 		return []condition{{"prefix", r.Path}}
 	}
 	return []condition{{"exact", r.Path}, {"prefix", r.Path + "/"}}

@@ -13,8 +13,8 @@ spec:
   unlistedHosts:
     certificate: shop
     backend: web
-    requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: c, value: d, template: true}], remove: [e]}
-    responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: c, value: d, template: true}], remove: [e]}
+    requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: c, value: d, template: true, skipErrors: true}], remove: [e]}
+    responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: c, value: d, template: true, skipErrors: true}], remove: [e]}
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
@@ -27,9 +27,9 @@ spec:
     certificateIsFallback: true
     block: {sourceRanges: [192.0.2.0/24], userAgents: [bot], referers: [spam]}
     certificate: shop
-    passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}}]
+    passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}}]
     rules:
-    - path: {type: RegularExpression, value: /(.*), rank: 1, stringPrefix: true}
+    - path: {type: RegularExpression, value: /(.*), rank: 1, redirectToSlash: true, tieBreaker: /(.*)}
       canary: true
       toMain: true
       denyHost: true
@@ -37,11 +37,11 @@ spec:
       headers: [{name: canary, value: a.*, regularExpression: true}]
       method: GET
       queryParams: [{name: a, value: b, regularExpression: true}]
-      split: [{backend: web, weight: 1, priority: 1, requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}}]
+      split: [{backend: web, weight: 1, priority: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}}]
       redirect: {scheme: https, port: 8443, statusCode: 301}
       mirrors: [{backend: web, perMillion: 10}]
-      requestHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}
-      responseHeaders: {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}
+      requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}
+      responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}
       rewritePrefix: /a
       rewriteHostname: a.example.com
       timeout: 30s
@@ -60,13 +60,14 @@ spec:
         path: /check
         method: POST
         allowedHeaders: [a]
-        setHeaders: [{name: a, value: b, template: true}]
+        setHeaders: [{name: a, value: b, template: true, skipErrors: true}]
         responseHeaders: [b]
         signInURL: /start
         maxBodyBytes: 1024
       satisfyAny: true
       clientLimits: {requestsPerSecond: 1, requestsPerMinute: 2, burstMultiplier: 3, concurrentRequests: 4, exemptRanges: [192.0.2.0/24]}
-      response: {statusCode: 301, location: /a}
+      bufferBody: true
+      response: {statusCode: 301, location: /a, body: a}
       affinity:
         cookie: {name: a, path: /a, domain: example.com, maxAgeSeconds: 60, sameSite: Lax, secure: true}
         header: a
@@ -76,9 +77,9 @@ spec:
       responseRewrites: [{target: Location, from: /a, to: /b}]
       lastResort: true
       compression: {encodings: [gzip]}
-      errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, setHeaders: [{name: a, value: b, template: true}]}
+      errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, includeRefusals: true, setHeaders: [{name: a, value: b, template: true, skipErrors: true}]}
       sourceRanges: [192.0.2.0/24]
-      cors: {allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
+      cors: {style: Ingress, allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
         wildcardDepth: AnyLabels, answerAllPreflights: true}
   backends:
   - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s, serverName: a,

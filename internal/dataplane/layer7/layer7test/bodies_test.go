@@ -1,0 +1,105 @@
+//go:build e2e
+
+package layer7test
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+// useServer makes server the only endpoint of the named backend.
+func (e *env) useServer(name string, server *httptest.Server, options lb.Backend) {
+	e.Cleanup(server.Close)
+	options.ConnectTimeout = timeout
+	endpoint := netip.MustParseAddrPort(server.Listener.Addr().String())
+	e.backends[backendID(name)] = &layer7.Backend{Backend: options, Endpoints: []netip.AddrPort{endpoint}, MaxRequests: 100}
+}
+
+func TestEnvoyGivesChunkedBodiesALength(t *testing.T) {
+	const limit = 100 << 10
+	e := newEnv(t, startEnvoy(t), 248)
+
+	var requests atomic.Int64
+	e.useServer("web", httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		received, _ := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, r.ContentLength, " ", received)
+	})), lb.Backend{})
+
+	buffered := func(r *lb.Rule) { r.BufferBody = true }
+	e.apply(
+		e.host("a.test", e.all("web", buffered)),
+		e.host("limited.test", e.all("web", buffered, func(r *lb.Rule) { r.MaxBodyBytes = limit })),
+		e.host("streamed.test", e.all("web")),
+	)
+
+	for _, http2 := range []bool{false, true} {
+		client := e.client(http2)
+		post := func(host string, size int) result {
+			body := io.MultiReader(strings.NewReader(strings.Repeat("x", size))) // The client cannot tell its length.
+			return send(client, e.request(http.MethodPost, "https://"+host+"/", body))
+		}
+
+		for _, size := range []int{1, 300 << 10, lb.MaxBufferedBodyBytes} {
+			e.equal("buffered body", post("a.test", size).body, fmt.Sprint(size, " ", size))
+		}
+		const large = 4 * lb.MaxBufferedBodyBytes
+		e.equal("large body", post("a.test", large).body, fmt.Sprint("-1 ", large))
+		e.equal("streamed body", post("streamed.test", 10).body, "-1 10")
+
+		before := requests.Load()
+		e.equal("body above the limit", post("limited.test", limit+1), http.StatusRequestEntityTooLarge)
+		e.equal("body at the limit", post("limited.test", limit).body, fmt.Sprint(limit, " ", limit))
+		e.equal("requests that reached the backend", requests.Load()-before, 1)
+	}
+}
+
+func TestEnvoyConnectsToBackendsWithAnyModernKey(t *testing.T) {
+	e := newEnv(t, startEnvoy(t), 248)
+	onCurve := func(curve elliptic.Curve) crypto.Signer {
+		key, err := ecdsa.GenerateKey(curve, rand.Reader)
+		check(t, err)
+		return key
+	}
+	_, edwards, err := ed25519.GenerateKey(rand.Reader)
+	check(t, err)
+
+	backends := map[string]struct {
+		key    crypto.Signer
+		config *tls.Config
+	}{
+		"p384-tls12": {onCurve(elliptic.P384()), &tls.Config{MaxVersion: tls.VersionTLS12}},
+		"only-p384":  {onCurve(elliptic.P256()), &tls.Config{CurvePreferences: []tls.CurveID{tls.CurveP384}}},
+		"p521":       {onCurve(elliptic.P521()), &tls.Config{}},
+		"ed25519":    {edwards, &tls.Config{}},
+	}
+	var hosts []*lb.Host
+	for name, b := range backends {
+		server := httptest.NewUnstartedServer(echo(name))
+		server.TLS = b.config
+		server.TLS.Certificates = []tls.Certificate{*e.certificate(name, b.key).Parsed}
+		server.StartTLS()
+		e.useServer(name, server, lb.Backend{TLS: true})
+		hosts = append(hosts, e.host(name+".test", e.all(name)))
+	}
+
+	e.apply(hosts...)
+	for name := range backends {
+		e.equal(name, e.get("http://"+name+".test/"), name)
+	}
+}
