@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -155,6 +156,10 @@ func (b *binding) ignored() ignoredSettings {
 		if redirects && mirrors {
 			ignored.addf("spec.rules[%d] redirects, so its filter RequestMirror has no effect", i)
 		}
+		if variable := envoyVariableIn(rule); variable != "" {
+			ignored.addf("spec.rules[%d] sends %.60s as text, because Gateway API has no variables in headers; "+
+				"remove the header, and let the backend read a proxy header such as X-Real-IP", i, variable)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
 		for _, p := range b.model.servicePolicies[keyOf(b.backends[name].port.service)] {
@@ -164,6 +169,29 @@ func (b *binding) ignored() ignoredSettings {
 		}
 	}
 	return ignored
+}
+
+// envoyVariable matches what some other implementations expand in a header, such as %REQ(X-USER)%. Unlike a
+// percent-encoded text, its name has at least three letters.
+var envoyVariable = regexp.MustCompile(`%[A-Z][A-Z_]{2,}(\([^)]*\))?(:\d+)?%`)
+
+// envoyVariableIn returns the first such variable in the header modifiers of rule, or "".
+func envoyVariableIn(rule gwv1.HTTPRouteRule) string {
+	filters := slices.Clone(rule.Filters)
+	for _, backend := range rule.BackendRefs {
+		filters = append(filters, backend.Filters...)
+	}
+
+	for _, filter := range filters {
+		request := ptr.Deref(filter.RequestHeaderModifier, gwv1.HTTPHeaderFilter{})
+		response := ptr.Deref(filter.ResponseHeaderModifier, gwv1.HTTPHeaderFilter{})
+		for _, header := range slices.Concat(request.Set, request.Add, response.Set, response.Add) {
+			if variable := envoyVariable.FindString(header.Value); variable != "" {
+				return variable
+			}
+		}
+	}
+	return ""
 }
 
 // defaultScope returns spec.useDefaultGateways.

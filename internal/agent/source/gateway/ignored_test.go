@@ -70,6 +70,15 @@ func TestForeignFilterMustBeReplacedFirst(t *testing.T) {
 	})
 }
 
+func TestEnvoyVariableInHeaderIsReported(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.route, `spec: {rules: [{filters: [{type: RequestHeaderModifier, `+
+			`requestHeaderModifier: {set: [{name: X-User, value: "%REQ(X-NAME)%"}]}}], `+webBackend+`}]}`)
+		s.expectRoute(conditionIgnored, "True/SettingIgnored", "%REQ(X-NAME)%")
+	})
+}
+
 func TestIgnoredSettingOfGatewayIsReported(t *testing.T) {
 	for want, patch := range map[string]string{
 		"defaultScope":              `spec: {defaultScope: All}`,
