@@ -77,6 +77,22 @@ func TestTenantTraffic(t *testing.T) {
 		tenant.eventually("data for "+query, func() error { return hasData(t.Context(), metrics, query) })
 	}
 
+	t.Log("The recording rules answer the queries of Flagger and of alerts for ingress-nginx.")
+	const canary = `namespace="default", ingress="storefront", canary!=""`
+	rate := func(metric, labels string) string {
+		return fmt.Sprintf("sum(rate(nginx_ingress_controller_%s{%s}[1m]))", metric, labels)
+	}
+	for _, query := range []string{
+		rate("requests", canary+`, status!~"5.*"`) + " / " + rate("requests", canary) + " == 1",
+		rate("requests", canary) + " / " + rate("requests", `ingress="storefront"`) + " < 0.6",
+		rate("requests", `exported_namespace="default", ingress="checkout", status=~"5.."`) + " > 0",
+		rate("response_duration_seconds_sum", canary) + " / " + rate("response_duration_seconds_count", canary) + " > 0",
+		rate("ingress_upstream_latency_seconds_sum", canary) + " / " + rate("ingress_upstream_latency_seconds_count", canary) + " > 0",
+		`histogram_quantile(0.95, sum by (le) (rate(nginx_ingress_controller_request_duration_seconds_bucket{ingress="storefront"}[1m]))) > 0`,
+	} {
+		tenant.eventually("data for "+query, func() error { return hasData(t.Context(), metrics, query) })
+	}
+
 	t.Log("Series disappear with their objects.")
 	tenant.kubectl("delete ingress checkout")
 	tenant.eventually("the series to disappear", func() error {
@@ -164,7 +180,10 @@ func startPrometheus(tenant env) promv1.API {
 	const address = "127.0.0.1:19090"
 	t, node := tenant.t, tenant.Nodes[0]
 	targets := tenant.kubectl(`-n fairlead-system get pods -l app.kubernetes.io/component=agent -o jsonpath='{range .items[*]}"{.status.podIP}:8443",{end}'`)
-	config := fmt.Sprintf(`scrape_configs:
+	rules, err := os.ReadFile("config/prometheus/ingress-nginx.yaml")
+	kubetest.Must(t, err)
+	config := fmt.Sprintf(`rule_files: [rules.yml]
+scrape_configs:
 - job_name: fairlead-agent
   scrape_interval: 2s
   honor_labels: true
@@ -176,8 +195,11 @@ func startPrometheus(tenant env) promv1.API {
 
 	pid := tenant.on(node, fmt.Sprintf(`cd $(mktemp -d -p /run)
 echo '%s' >prometheus.yml
+cat >rules.yml <<'END'
+%s
+END
 prometheus --config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address=%s >log 2>&1 &
-echo $!`, config, address))
+echo $!`, config, rules, address))
 	t.Cleanup(func() { tenant.on(node, "kill "+pid) })
 
 	c, err := promapi.NewClient(promapi.Config{Address: "http://" + address, RoundTripper: &http.Transport{DialContext: node.Dial}})

@@ -27,6 +27,19 @@ spec:
     http:
       paths: [{path: /, pathType: Prefix, backend: {service: {name: storefront, port: {number: 80}}}}]
 ---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: storefront-canary
+  namespace: default
+  annotations: {nginx.ingress.kubernetes.io/canary: "true", nginx.ingress.kubernetes.io/canary-weight: "30"}
+spec:
+  ingressClassName: fairlead
+  rules:
+  - host: storefront.example.com
+    http:
+      paths: [{path: /, pathType: Prefix, backend: {service: {name: storefront, port: {number: 80}}}}]
+---
 apiVersion: v1
 kind: Namespace
 metadata: {name: billing}
