@@ -34,9 +34,9 @@ e2e:
   - test/framework/netns
   - test/framework/traffic
 - name: http
-  about: The HTTP data planes
+  about: The HTTP data planes, and the recorded answers of ingress-nginx
   needs: [envoy, nginx, nft, ip, openssl]
-  packages: [internal/dataplane/layer7/layer7test]
+  packages: [internal/dataplane/layer7/layer7test, test/recorded]
 - name: announce
   about: ARP, NDP, BGP and failover
   needs: [build, kube, nft, ip, bird, envoy]

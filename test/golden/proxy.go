@@ -35,9 +35,27 @@ func (c Case) Compile(t *testing.T, support lb.HTTPSupport, bind func(netip.Addr
 		t.Fatal(err)
 	}
 
-	hub := administratorObjects()
+	objects := c.Objects(t, Hub, scheme)
 	certificates := map[lb.CertificateID]*layer7.Certificate{}
-	for _, object := range c.Objects(t, Hub, scheme) {
+	for _, object := range objects {
+		switch o := object.(type) {
+		case *v1alpha1.RouteCertificate:
+			certificates[lb.CertificateID{Tenant: Tenant, Name: o.Name}] = Certificate()
+		case *v1alpha1.Route:
+			if o.Spec.LoadBalancer == "" {
+				certificates[lb.DefaultCertificate()] = Certificate()
+			}
+		}
+	}
+	return layer7.Compile(layer7.Options{Bind: bind}, support, Build(t, objects), certificates)
+}
+
+// Build returns the model of a proxy whose hub has the objects that an agent has written. It fails the test if the
+// proxy finds a problem in them.
+func Build(t *testing.T, objects []runtime.Object) *lb.Config {
+	t.Helper()
+	hub := administratorObjects()
+	for _, object := range objects {
 		switch o := object.(type) {
 		case *clusterv1.LoadBalancer:
 			addLoadBalancer(hub, o)
@@ -45,20 +63,14 @@ func (c Case) Compile(t *testing.T, support lb.HTTPSupport, bind func(netip.Addr
 			addRoute(hub, o)
 		case *v1alpha1.TargetGroup:
 			hub.TargetGroups = append(hub.TargetGroups, o)
-		case *v1alpha1.RouteCertificate:
-			certificates[lb.CertificateID{Tenant: Tenant, Name: o.Name}] = Certificate()
 		}
-	}
-
-	if slices.ContainsFunc(hub.LoadBalancers, isShared) {
-		certificates[lb.DefaultCertificate()] = Certificate()
 	}
 
 	config := translate.Build(*hub, translate.Options{ProxyPool: proxyPool})
 	if snapshot := config.Tenants[Tenant]; snapshot != nil && len(snapshot.Problems) > 0 {
 		t.Fatalf("the proxy does not accept the agent's objects: %+v", snapshot.Problems)
 	}
-	return layer7.Compile(layer7.Options{Bind: bind}, support, config, certificates)
+	return config
 }
 
 // administratorObjects returns the objects in the hub that the sources for routes do not write.

@@ -58,7 +58,19 @@ func (p *parser) takeSessionCookie() *v1alpha1.AffinityCookie {
 	if text := p.takeText("session-cookie-samesite", sameSitePattern, "None, Lax or Strict"); text != "" {
 		cookie.SameSite = strings.ToUpper(text[:1]) + strings.ToLower(text[1:])
 	}
-	// Browsers drop a cookie with SameSite=None unless it is Secure.
-	cookie.Secure = cookie.Secure || cookie.SameSite == "None"
 	return cookie
 }
+
+// withCookiePath returns affinity for the rule of e. Without session-cookie-path, each path has its own cookie, so
+// that two Services of a host do not overwrite each other's.
+func withCookiePath(affinity *v1alpha1.Affinity, e entry) *v1alpha1.Affinity {
+	if affinity == nil || affinity.Cookie == nil || affinity.Cookie.Path != "" || !isCookiePath(e) {
+		return affinity
+	}
+	cookie := *affinity.Cookie
+	cookie.Path = e.literalPath()
+	return &v1alpha1.Affinity{Cookie: &cookie}
+}
+
+// isCookiePath reports whether browsers would return a cookie that has the path of e. Otherwise, it gets the path "/".
+func isCookiePath(e entry) bool { return cookiePathPattern.MatchString(e.literalPath()) }

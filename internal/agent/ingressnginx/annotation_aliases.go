@@ -55,8 +55,10 @@ func annotatedHosts(ing *networkingv1.Ingress) []hostPlan {
 		}
 		seen.Insert(plan.name)
 	}
+	// ingress-nginx gives the aliases to every host, and nginx uses the first of its sorted servers.
+	original := slices.Min(hosts)
 	for _, alias := range aliases {
-		add(hostPlan{name: alias, aliasOf: hosts[0]})
+		add(hostPlan{name: alias, aliasOf: original})
 	}
 	for _, host := range hosts {
 		if www && !lb.IsWildcard(host) {
@@ -73,9 +75,17 @@ func wwwCounterpart(host string) string {
 	return "www." + host
 }
 
-// planAnnotatedHosts returns the hosts of annotatedHosts with their paths, except the generated name.
+// planAnnotatedHosts returns the hosts of annotatedHosts and the aliases of the neighbors, with their paths. It omits
+// the generated name.
 func planAnnotatedHosts(in Input, pathsByHost map[string][]entry) []hostPlan {
-	plans := slices.DeleteFunc(annotatedHosts(in.Main), func(plan hostPlan) bool { return plan.name == in.Hostname })
+	plans := annotatedHosts(in.Main)
+	for _, host := range RuleHosts(in.Main) {
+		for _, alias := range in.Hosts[host].aliases {
+			plans = append(plans, hostPlan{name: alias, aliasOf: host})
+		}
+	}
+
+	plans = slices.DeleteFunc(plans, func(plan hostPlan) bool { return plan.name == in.Hostname })
 	for i, plan := range plans {
 		if plan.aliasOf != "" {
 			plans[i].paths = pathsByHost[plan.aliasOf]

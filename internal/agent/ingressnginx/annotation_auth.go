@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
 )
 
 // AuthBackend names the backend of the authenticator. The names of all others contain a colon.
@@ -183,4 +184,23 @@ func closeWithoutAuthenticator(rule *v1alpha1.RouteRule, backends sets.Set[strin
 		return
 	}
 	*rule = routespec.Closed(rule)
+}
+
+// hidePassword removes the header with the client's password from the requests of rule, as ingress-nginx does. The
+// header stays if the Ingress uses it for something else.
+func (s *settings) hidePassword(rule *v1alpha1.RouteRule) {
+	const header = "authorization"
+	if rule.BasicAuth == nil || hasName(identityHeaders(*rule), header) {
+		return
+	}
+
+	for _, set := range ptr.Deref(rule.RequestHeaders, v1alpha1.HeaderChanges{}).Set {
+		if strings.EqualFold(set.Name, header) || strings.Contains(set.Value, "${header."+header+"}") {
+			return
+		}
+	}
+	if rule.Affinity != nil && strings.Contains(string(rule.Affinity.HashKey), "${header."+header+"}") {
+		return
+	}
+	s.addRequestHeaders(rule, v1alpha1.Header{Name: header})
 }

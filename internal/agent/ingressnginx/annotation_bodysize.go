@@ -2,8 +2,11 @@ package ingressnginx
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
 // sizePattern limits the digits, so that a size cannot overflow.
@@ -31,4 +34,19 @@ func sizeInBytes(text string) int64 {
 		return number << 30
 	}
 	return number
+}
+
+var switchPattern = regexp.MustCompile(`^(on|off)$`)
+
+// parseBuffering must run after parseBackendProtocol.
+func (p *parser) parseBuffering() {
+	isGRPC := p.protocol == v1alpha1.BackendHTTP2 || p.protocol == v1alpha1.BackendHTTP2TLS
+	p.rule.BufferBody = p.takeText("proxy-request-buffering", switchPattern, `"on" or "off"`) != "off" && !isGRPC
+}
+
+// switchBuffering applies the directive proxy_request_buffering, and ignores all others.
+func (s *settings) switchBuffering(d directive) {
+	if d.name == "proxy_request_buffering" && slices.Equal(d.args, []string{"off"}) {
+		s.rule.BufferBody = false
+	}
 }

@@ -108,12 +108,12 @@ func (in Input) ReportClientAuth(problems *feedback.Problems) {
 	}
 	own := clientAuthOf(in.Main)
 	differs := func(other clientAuthSettings) bool { return other != own }
-	passthrough := len(in.Neighbors.clientAuth) > 0 && parseAnnotations(in.Main.Annotations).passthrough
+	passthrough := in.Hosts.verifiesClients() && parseAnnotations(in.Main.Annotations).passthrough
 
 	var withoutTLS, conflicting, decrypted []string
 	hosts := slices.DeleteFunc(RuleHosts(in.Main), in.Access.Denies)
 	for _, host := range hosts[:min(len(hosts), maxItems)] { // The others are not served.
-		others := in.Neighbors.clientAuth[host]
+		others := in.Hosts[host].clientAuth
 		switch {
 		case passthrough && len(others) > 0:
 			decrypted = append(decrypted, host)

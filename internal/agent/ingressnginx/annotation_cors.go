@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"regexp"
-	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -15,13 +14,13 @@ const (
 	maxOrigins = 64
 
 	defaultCORSMethods = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
-	defaultCORSHeaders = "Authorization, Cache-Control, Content-Type, DNT, If-Modified-Since, Keep-Alive, Range, User-Agent, X-Requested-With"
+	defaultCORSHeaders = "DNT, Keep-Alive, User-Agent, X-Requested-With, If-Modified-Since, Cache-Control, Content-Type, Range, Authorization"
 	defaultCORSMaxAge  = 20 * 24 * 3600
 )
 
 var (
 	nameListPattern = regexp.MustCompile(`^[\w.*, -]{1,1000}$`)
-	originPattern   = regexp.MustCompile(`^(\*|[a-z][a-z0-9+.-]{0,19}://(\*\.)?[\w.-]{1,230}(:\d{1,5})?)$`)
+	originPattern   = regexp.MustCompile(`^(\*|null|[a-z][a-z0-9+.-]{0,19}://(\*\.)?[\w.-]{1,230}(:\d{1,5})?)$`)
 )
 
 func (p *parser) parseCORS() {
@@ -46,13 +45,8 @@ func (p *parser) parseCORS() {
 		return
 	}
 
-	// Browsers send no credentials to a server that answers "*". A proxy that echoes the request's
-	// origin instead must not widen that.
-	if slices.Contains(origins, "*") {
-		credentials = false
-	}
-
 	p.rule.CORS = &v1alpha1.CORS{
+		Style:            v1alpha1.CORSIngress,
 		AllowOrigins:     origins,
 		AllowMethods:     cmp.Or(methods, defaultCORSMethods),
 		AllowHeaders:     cmp.Or(headers, defaultCORSHeaders),

@@ -2,6 +2,7 @@ package ingressnginx
 
 import (
 	"cmp"
+	"net/http"
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -60,7 +61,10 @@ func (p *parser) parseFallback(classBackend *ingressv1.ServiceReference) {
 	switch {
 	case statuses.Len() == 0:
 	case p.fallback.service == "" && classBackend == nil:
-		p.problems.Add(feedback.ReasonSettingIgnored, lost+" has no Service for the pages; name one in %sdefault-backend", Prefix)
+		const format = lost + " has no Service for the pages; name one in %sdefault-backend"
+		p.problems.Add(feedback.ReasonSettingIgnored, format, Prefix)
+		p.notes.Add(feedback.ReasonSettingIgnored, format, Prefix)
+		p.differ(DifferenceCustomErrorsWithoutService)
 	case p.upstreamHost != "":
 		p.problems.Add(feedback.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", Prefix)
 	default:
@@ -70,7 +74,7 @@ func (p *parser) parseFallback(classBackend *ingressv1.ServiceReference) {
 
 // ruleBytes estimates what the error pages add to the encoded size of each rule.
 func (f fallback) ruleBytes() int {
-	if len(f.statuses) == 0 {
+	if len(f.statuses) == 0 && f.service == "" {
 		return 0
 	}
 	return errorPagesBytes + len(f.statuses)*len("404,")
@@ -95,12 +99,20 @@ func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceB
 		Backend:         pages,
 		StatusCodes:     t.fallback.statuses,
 		ProxyErrorsOnly: t.fallback.proxyErrorsOnly,
-		SetHeaders: []v1alpha1.Header{
-			{Name: "X-Namespace", Value: in.Main.Namespace},
-			{Name: "X-Ingress-Name", Value: in.Main.Name},
-			{Name: "X-Service-Name", Value: backend.Name},
-			{Name: "X-Service-Port", Value: cmp.Or(backend.Port.Name, strconv.Itoa(int(backend.Port.Number)))},
-		},
+		SetHeaders:      originHeaders(in, backend),
+
+		// The namespace chooses its own backend for the pages, which must not become a way around a lock.
+		IncludeRefusals: pages == ClassBackend || !t.locked,
+	}
+}
+
+// originHeaders returns the headers that tell the backend for error pages which path of an Ingress has failed.
+func originHeaders(in Input, backend *networkingv1.IngressServiceBackend) []v1alpha1.Header {
+	return []v1alpha1.Header{
+		{Name: "X-Namespace", Value: in.Main.Namespace},
+		{Name: "X-Ingress-Name", Value: in.Main.Name},
+		{Name: "X-Service-Name", Value: backend.Name},
+		{Name: "X-Service-Port", Value: cmp.Or(backend.Port.Name, strconv.Itoa(int(backend.Port.Number)))},
 	}
 }
 
@@ -113,4 +125,8 @@ func (t *translation) fallBackIfIdle(in Input, rule *v1alpha1.RouteRule, backend
 	}
 	rule.Backend = FallbackBackend
 	rule.Affinity = nil // FallbackBackend may be a node port.
+	t.addRequestHeaders(rule, append(originHeaders(in, backend),
+		v1alpha1.Header{Name: "X-Code", Value: strconv.Itoa(http.StatusServiceUnavailable)},
+		v1alpha1.Header{Name: "X-Format", Value: "${header.accept}", Template: true},
+	)...)
 }

@@ -31,9 +31,12 @@ func (p *parser) parseResponses() {
 		p.ignore("app-root", "a path such as /app or /app$is_args$args")
 		return
 	}
-	if err := p.addLocation(exactLocation("/", redirect)); err != nil {
+	r := reply{response: redirect}
+	if err := r.check(v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: "/"}); err != nil {
 		p.reject("app-root", err.Error())
+		return
 	}
+	p.appRoot = &r
 }
 
 func (p *parser) parseFixedRedirect(name string, defaultStatus int) {
@@ -49,7 +52,7 @@ func (p *parser) parseFixedRedirect(name string, defaultStatus int) {
 		return
 	}
 	if p.response == nil {
-		p.response = &response
+		p.response = &reply{response: response}
 	}
 }
 
@@ -69,24 +72,19 @@ func redirectResponse(status int, target string) (v1alpha1.Response, error) {
 	return v1alpha1.Response{StatusCode: int32(status), Location: template}, nil
 }
 
-// answeringRule returns a rule without a path that answers with response. If that is a redirect, the rule
-// has the access restrictions of the Ingress.
-func (s *settings) answeringRule(response v1alpha1.Response) v1alpha1.RouteRule {
-	if response.StatusCode >= http.StatusBadRequest {
-		return v1alpha1.RouteRule{Response: &response}
-	}
-	if response.StatusCode < http.StatusMultipleChoices && !s.rejected {
-		// Health checks and CORS preflights have no credentials.
-		return v1alpha1.RouteRule{Response: &response, ResponseHeaders: s.rule.ResponseHeaders, CORS: s.rule.CORS}
+// appRootRules returns the rule for app-root on a host with the given paths, if there is one. If several Ingresses
+// of a host have that annotation, the one with the longest path wins.
+func (s *settings) appRootRules(paths []entry) []v1alpha1.RouteRule {
+	if s.appRoot == nil {
+		return nil
 	}
 
-	rule := s.rule
-	rule.Affinity = nil
-	rule.Retry = nil
-	rule.RequestHeaders = nil
-	rule.ResponseRewrites = nil
-	if !s.rejected {
-		rule.Response = &response
+	longest := 0
+	for _, e := range paths {
+		if !e.isDefaultBackend() {
+			longest = max(longest, min(len(e.path), maxPath))
+		}
 	}
-	return rule
+	root := &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: "/", Rank: int32(rankAppRoot + longest)}
+	return []v1alpha1.RouteRule{s.serverReplyRule(*s.appRoot, root)}
 }

@@ -55,5 +55,5 @@ func (s *settings) rewritePath(path string, groups int) string {
 func (s *settings) rewriteRedirectRule(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
 	r := *s.rewriteRedirect
 	r.target.path = cmp.Or(rule.RewritePath, groupReference.ReplaceAllString(s.rewrite, ""))
-	return s.replyRule(r, rule.Path)
+	return s.pathReplyRule(r, rule.Path)
 }

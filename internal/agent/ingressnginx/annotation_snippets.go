@@ -66,6 +66,7 @@ type snippetParser struct {
 func (p *parser) parseSnippets() {
 	s := &snippetParser{parser: p, authHeaders: map[string]string{}}
 	s.applySnippet("server-snippet", s.serverDirective)
+	p.serverResponseHeaders = p.rule.ResponseHeaders
 	s.applySnippet("configuration-snippet", s.pathDirective)
 	s.applySnippet("auth-snippet", s.authDirective)
 
@@ -85,6 +86,10 @@ func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 		if isTuning(d) {
 			s.extendIdleTimeout(d)
 			s.switchCompression(d)
+			s.switchBuffering(d)
+			if d.raisesHeaderLimits() {
+				s.differ(DifferenceRaisedHeaderLimits)
+			}
 			continue
 		}
 		if insertsIntoBodies(d) {
@@ -170,6 +175,19 @@ func insertsIntoBodies(d directive) bool {
 func isTuning(d directive) bool {
 	isDefault := offByDefault.Has(d.name) && slices.Equal(d.args, []string{"off"})
 	return !d.hasBlock && (isDefault || tuningDirectives.Has(d.name) || strings.HasPrefix(d.name, "proxy_cache"))
+}
+
+// raisesHeaderLimits reports whether d lets nginx accept longer URLs or headers than its default of 8 KiB each.
+func (d directive) raisesHeaderLimits() bool {
+	setsLimit := d.name == "large_client_header_buffers" || d.name == "client_header_buffer_size"
+	return setsLimit && RaisesHeaderLimit(strings.Join(d.args, " "))
+}
+
+// RaisesHeaderLimit reports whether a value such as "4 16k" ends with a size above nginx's default for one header.
+func RaisesHeaderLimit(value string) bool {
+	const defaultBytes = 8 << 10
+	size := value[strings.LastIndex(value, " ")+1:]
+	return sizePattern.MatchString(size) && sizeInBytes(size) > defaultBytes
 }
 
 func (d directive) needsBlock() bool { return d.name == "location" || d.name == "if" }

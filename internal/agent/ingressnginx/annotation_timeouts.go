@@ -12,6 +12,7 @@ import (
 const (
 	maxConnectSeconds  = 600
 	defaultIdleSeconds = 3600
+	nginxIdleSeconds   = 60
 	maxIdleSeconds     = 720 * 3600
 )
 
@@ -27,6 +28,9 @@ func (p *parser) parseTimeouts() {
 	read := p.takeSeconds("proxy-read-timeout", maxIdleSeconds)
 	send := p.takeSeconds("proxy-send-timeout", maxIdleSeconds)
 	p.rule.IdleTimeout = seconds(max(read, send))
+	if read > 0 && read < send && read < nginxIdleSeconds {
+		p.differ(DifferenceReadTimeout)
+	}
 }
 
 // takeSeconds returns the value of an annotation but at most limit, or 0 if it is unset or invalid.

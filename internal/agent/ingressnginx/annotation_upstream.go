@@ -7,9 +7,12 @@ import (
 	"strconv"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
+
+const forwardedPrefixHeader = "X-Forwarded-Prefix"
 
 var trailingPortPattern = regexp.MustCompile(`:[1-9]\d{0,4}$`)
 
@@ -20,11 +23,21 @@ func (p *parser) parseUpstreamHeaders() {
 		}
 	}
 
-	if prefix := p.take("x-forwarded-prefix"); prefix != "" {
-		if err := p.replaceHeader(&p.rule.RequestHeaders, "X-Forwarded-Prefix", prefix); err != nil {
-			p.ignore("x-forwarded-prefix", "a path such as /app, without references such as $1")
-		}
+	prefix := p.take("x-forwarded-prefix")
+	if _, err := snippetHeader(forwardedPrefixHeader, prefix, unescapedTemplate); err != nil {
+		p.ignore("x-forwarded-prefix", "a path such as /app, without references such as $1")
+		return
 	}
+	p.forwardedPrefix = prefix
+}
+
+// addForwardedPrefix applies x-forwarded-prefix to rule. As in ingress-nginx, that needs a rewrite.
+func (s *settings) addForwardedPrefix(rule *v1alpha1.RouteRule) {
+	if s.forwardedPrefix == "" || rule.RewritePath == "" {
+		return
+	}
+	header, _ := snippetHeader(forwardedPrefixHeader, s.forwardedPrefix, unescapedTemplate) // parseUpstreamHeaders has checked it.
+	s.addRequestHeaders(rule, header)
 }
 
 // setUpstreamHost sets the Host header for the backends. The error completes a sentence about text.

@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Prefix starts the names of the annotations.
@@ -28,10 +27,8 @@ type settings struct {
 
 	redirect    httpsRedirect
 	passthrough bool
-	// regex is true if paths can be regular expressions.
+	// regex is true if the Ingress itself asks for regular expressions. Hosts says where they apply.
 	regex bool
-	// regexHosts holds the hosts for which another Ingress enables them.
-	regexHosts sets.Set[string]
 	// expressions holds those of the annotations and the paths.
 	expressions regex.Set
 	// rewrite is the rewrite target, or "".
@@ -40,10 +37,19 @@ type settings struct {
 	rewriteRedirect *reply
 	// upstreamHost is the Host header for the backends, or "". See expandUpstreamHost.
 	upstreamHost string
+	// forwardedPrefix is the value of X-Forwarded-Prefix for rewritten requests, or "".
+	forwardedPrefix string
+
 	// response, if set, answers the requests for all paths instead of their backends.
-	response  *v1alpha1.Response
+	response *reply
+	// appRoot, if set, answers the requests for "/" on all hosts of the Ingress.
+	appRoot   *reply
 	locations []fixedLocation
 	answers   []answer
+	// serverResponseHeaders holds the header changes of the class and of the server snippet.
+	serverResponseHeaders *v1alpha1.HeaderChanges
+	// locked is true if the class requires every request for content to pass its restrictions.
+	locked bool
 	// lostDenial is true if the server snippet denies paths that no rule can match.
 	lostDenial bool
 
@@ -79,8 +85,10 @@ type settings struct {
 	// rejected is true if no request may reach a backend.
 	rejected bool
 	problems feedback.Problems
-	// notes holds those of the problems that are no difference from ingress-nginx.
+	// notes holds the problems that a Preview omits, because ingress-nginx has them too or they are in differences.
 	notes feedback.Problems
+	// differences lists the deliberate differences from ingress-nginx that the annotations cause.
+	differences []DifferenceID
 }
 
 const rejectionStart = "The Ingress answers with status 503 because "
@@ -143,6 +151,7 @@ func parseMain(annotations map[string]string, class ingressv1.IngressClassParame
 // parseInClass expects that annotations already has the defaults of class.
 func parseInClass(annotations map[string]string, class ingressv1.IngressClassParametersSpec) settings {
 	p := newParser(annotations, "")
+	p.locked = locksAccess(class)
 
 	p.parseHTTPSRedirect()
 	p.parsePassthrough()
@@ -150,6 +159,7 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	p.parseRewrite()
 	p.parseBackendProtocol()
 	p.parseBodySize()
+	p.parseBuffering()
 	p.parseTimeouts()
 	p.parseSourceRanges()
 	p.parseClientAuth()

@@ -197,6 +197,11 @@ var annotationTable = []annotationRow{
 	},
 	{
 		class: annotationSupported,
+		names: []string{"proxy-request-buffering"},
+		note:  "`off` also streams [chunked request bodies](ingress.md#request-bodies)",
+	},
+	{
+		class: annotationSupported,
 		names: []string{"proxy-connect-timeout", "proxy-read-timeout", "proxy-send-timeout"},
 		note:  "timeouts in seconds",
 	},
@@ -213,7 +218,7 @@ var annotationTable = []annotationRow{
 	{
 		class: annotationSupported,
 		names: []string{"server-alias"},
-		note:  "further names for the first host; no regular expressions",
+		note:  "further names for a host, with the paths of all its Ingresses; no regular expressions",
 	},
 	{
 		class: annotationSupported,
@@ -233,7 +238,7 @@ var annotationTable = []annotationRow{
 	{
 		class: annotationSupported,
 		names: []string{"x-forwarded-prefix"},
-		note:  "sets that header; cannot use `$1`",
+		note:  "sets that header if the path is rewritten; cannot use `$1`",
 	},
 	{
 		class: annotationHarmless,
@@ -254,9 +259,9 @@ var annotationTable = []annotationRow{
 		class: annotationHarmless,
 		names: []string{
 			"client-body-buffer-size", "proxy-buffer-size", "proxy-buffering", "proxy-buffers-number",
-			"proxy-busy-buffers-size", "proxy-max-temp-file-size", "proxy-request-buffering",
+			"proxy-busy-buffers-size", "proxy-max-temp-file-size",
 		},
-		note: "the proxies stream requests and responses",
+		note: "the proxies stream responses, and have fixed buffers",
 	},
 	{
 		class: annotationHarmless,

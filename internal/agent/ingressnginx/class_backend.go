@@ -28,6 +28,7 @@ func (t *translation) withLastResort(in Input, plan hostPlan, rules []v1alpha1.R
 	rule.Affinity = nil // The backend may have a node port.
 	rule.RedirectToHTTPS = t.redirect.appliesTo(in.usesTLS(plan.name))
 	t.exempt(in.Class, &rule, entry{path: "/"})
+	t.hidePassword(&rule)
 	return append(rules, rule)
 }
 

@@ -33,8 +33,12 @@ func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
 		return true
 	}
 
-	s := settings{regex: enablesRegex(ing)}
-	isExempt := func(e entry) bool { return s.staysWithin(e, noAuthPaths) }
+	isExempt := func(e entry) bool {
+		if enablesRegex(ing) && hasOperators(e.path) {
+			e.form = formExpression
+		}
+		return e.staysWithin(noAuthPaths)
+	}
 	return required == inheritedAuth(ing.Annotations) && slices.ContainsFunc(entries(ing), isExempt)
 }
 
@@ -80,7 +84,7 @@ func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v
 	isLocked := class.HasLock(ingressv1.LockAuthenticator)
 	rewrites := rule.RewritePath != ""
 	switch {
-	case t.matchesOnlyChallenges(e) && !rewrites && !isLocked:
+	case e.matchesOnlyChallenges() && !rewrites && !isLocked:
 		removeAuthentication(rule, authKinds{passwords: true, authenticator: true})
 	case t.inherited == (authKinds{}) || !t.isListed(e, "noAuthPaths", class.NoAuthPaths):
 	case rewrites && isLocked:
@@ -100,37 +104,26 @@ func dropUnlockedErrorPages(class ingressv1.IngressClassParametersSpec, rule *v1
 	}
 }
 
-// matchesOnlyChallenges reports whether e is for a certificate authority, which cannot authenticate. cert-manager
-// can add the path of one challenge to an Ingress whose paths are expressions.
-func (s *settings) matchesOnlyChallenges(e entry) bool {
-	return challengePath.MatchString(e.path) || s.staysWithin(e, []string{lb.ACMEChallengePath})
-}
+// matchesOnlyChallenges reports whether e is for a certificate authority, which cannot authenticate.
+func (e entry) matchesOnlyChallenges() bool { return e.staysWithin([]string{lb.ACMEChallengePath}) }
 
-// isListed is like staysWithin. It also reports a path that only seems to be covered by the named field.
+// isListed is like staysWithin. It also reports an expression that only seems to be covered by the named field.
 func (t *translation) isListed(e entry, field string, prefixes []string) bool {
-	if t.staysWithin(e, prefixes) {
+	if e.staysWithin(prefixes) {
 		return true
 	}
-
-	plain := settings{}
-	if plain.staysWithin(entry{path: e.path, pathType: networkingv1.PathTypeExact}, prefixes) {
+	if hasOperators(e.path) && e.withForm(formLiteral).staysWithin(prefixes) {
 		t.problems.Add(feedback.ReasonSettingIgnored, "The path %.100q is not exempt because it can match requests outside "+
-			"spec.%s of the IngressClassParameters; use the pathType Prefix or Exact, without a regular expression", e.path, field)
+			"spec.%s of the IngressClassParameters; use a path that is not a regular expression", e.path, field)
 	}
 	return false
 }
 
 // staysWithin reports whether one of prefixes has all the requests that e matches. It compares whole segments.
-func (s *settings) staysWithin(e entry, prefixes []string) bool {
-	// The path /health of this type also matches /healthcare.
-	path := e.path
-	if e.pathType != networkingv1.PathTypeImplementationSpecific {
-		path += "/"
-	}
-
+func (e entry) staysWithin(prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool {
 		prefix = strings.TrimRight(prefix, "/") + "/"
-		return prefix == "/" || strings.HasPrefix(path, prefix) && !s.isExpression(e)
+		return prefix == "/" || strings.HasPrefix(e.path+"/", prefix) && !e.isExpression()
 	})
 }
 

@@ -105,7 +105,7 @@ func TestExemptPathsCompareWholeSegments(t *testing.T) {
 		{path: "Prefix /health/live", annotation: "use-regex=true", wantExempt: true},
 		{path: "ImplementationSpecific /health/", wantExempt: true},
 		{path: "Prefix /healthcare"},
-		{path: "ImplementationSpecific /health", wantWarning: true},
+		{path: "ImplementationSpecific /health", wantExempt: true},
 		{path: "Prefix /health|/.*", annotation: "use-regex=true"},
 		{path: "Prefix /health/|/.*", annotation: "use-regex=true", wantWarning: true},
 	} {

@@ -14,8 +14,10 @@
 // # Files
 //
 // annotations.go turns the annotations into settings, with one annotation_*.go per feature. The
-// snippet_*.go files interpret nginx directives. hosts.go assigns the paths and certificates to virtual
-// hosts, and translate.go converts the paths to rules. denial.go replaces the restricted rules that the
+// snippet_*.go files interpret nginx directives. merge.go decides what all Ingresses of a host have in
+// common, and paths.go how their paths match. hosts.go assigns the paths and certificates to virtual hosts, and
+// translate.go converts the paths to rules. differences.go lists where the result deliberately differs.
+// denial.go replaces the restricted rules that the
 // Route cannot hold. The class*.go files apply the defaults, exemptions and locks of the IngressClass.
 //
 // # Adding an annotation

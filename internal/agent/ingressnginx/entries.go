@@ -19,6 +19,9 @@ type entry struct {
 	path     string
 	pathType networkingv1.PathType
 	backend  networkingv1.IngressBackend
+
+	// form depends on the other Ingresses of the host. Only locate sets it.
+	form pathForm
 }
 
 func (e entry) isDefaultBackend() bool { return e.path == defaultPath }

@@ -24,6 +24,15 @@ type hostPlan struct {
 	redirectTo string
 }
 
+// original returns the host whose settings the plan has.
+func (p hostPlan) original() string {
+	original := cmp.Or(p.aliasOf, p.foreignOriginal)
+	if original == "" || original == v1alpha1.AliasOfUnlistedHosts {
+		return p.name
+	}
+	return original
+}
+
 // planHosts returns the virtual hosts of an Ingress: the hosts of its rules, its generated name, and
 // the hosts that only its rules without a host and its default backend serve. It omits the hosts of
 // other namespaces.
@@ -40,7 +49,7 @@ func planHosts(in Input) []hostPlan {
 
 	plans := planNamedHosts(RuleHosts(in.Main), in.Hostname, pathsByHost)
 	plans = append(plans, planAnnotatedHosts(in, pathsByHost)...)
-	if servesAnyHost(in) {
+	if ServesUnlistedHosts(in.Main) {
 		plans = appendUnlistedHosts(plans, in, pathsByHost[""])
 	}
 
@@ -86,9 +95,11 @@ func withHostless(plan hostPlan, hostless []entry) hostPlan {
 	return plan
 }
 
-// servesAnyHost reports whether the Ingress has a default backend or a path without a host.
-func servesAnyHost(in Input) bool {
-	return slices.ContainsFunc(entries(in.Main), func(e entry) bool { return e.host == "" })
+// ServesUnlistedHosts reports whether ing has a path without a host, or a default backend and no host. The default
+// backend of any other Ingress applies only to the hosts of its rules.
+func ServesUnlistedHosts(ing *networkingv1.Ingress) bool {
+	hasHost := slices.ContainsFunc(ing.Spec.Rules, func(rule networkingv1.IngressRule) bool { return rule.Host != "" })
+	return slices.ContainsFunc(entries(ing), func(e entry) bool { return e.host == "" && !(e.isDefaultBackend() && hasHost) })
 }
 
 // appendUnlistedHosts adds the hosts that no rule names.
@@ -159,7 +170,7 @@ func ListedHosts(ing *networkingv1.Ingress, generated string) []string {
 	for _, plan := range annotatedHosts(ing) {
 		add(plan.name)
 	}
-	if !servesAnyHost(Input{Main: ing}) {
+	if !ServesUnlistedHosts(ing) {
 		return hosts
 	}
 

@@ -32,6 +32,8 @@ type Preview struct {
 	AuthHost, MirrorHost string
 	// Problems omits those that the Ingress also has with ingress-nginx.
 	Problems []diagnostic.Problem
+	// Differences lists the deliberate differences that the annotations cause. See also HostDifferences.
+	Differences []DifferenceID
 	// Route holds the virtual hosts, and a placeholder for each of their backends.
 	Route v1alpha1.RouteSpec
 }
@@ -75,6 +77,9 @@ func PreviewIngress(
 	t := Translate(in)
 	preview.Route = v1alpha1.RouteSpec{VirtualHosts: t.Hosts, Backends: placeholderBackends(t)}
 	preview.Rejected = t.Rejected
+	if !t.Rejected {
+		preview.Differences = t.translation.ingressDifferences(in)
+	}
 	preview.SelectsClients = in.SelectsClients() && len(t.Services) > 0
 	for _, problem := range t.Problems {
 		if !slices.Contains(t.translation.notes, problem) {
@@ -126,20 +131,21 @@ func previewInput(main, canary *networkingv1.Ingress, byHost map[string][]*netwo
 		Main:         main,
 		Canary:       canary,
 		Certificates: map[string]string{},
-		Neighbors:    NewHostSettings(),
 		Prepared:     Prepared{Refusals: map[string]string{}},
 	}
 	for _, secret := range TLSSecretsOf(main) {
 		in.Certificates[secret.Name] = secret.Name
 	}
 
-	for _, host := range RuleHosts(main) {
-		for _, neighbor := range byHost[host] {
-			if neighbor != main {
-				in.Neighbors.Add(neighbor, host)
+	neighbors := map[string][]*networkingv1.Ingress{}
+	for _, host := range append(RuleHosts(main), "") {
+		for _, ing := range byHost[host] {
+			if ing.Namespace != main.Namespace || ing.Name != main.Name {
+				neighbors[host] = append(neighbors[host], ing)
 			}
 		}
 	}
+	in.Hosts = MergeHosts(main, neighbors)
 	return in
 }
 
@@ -147,7 +153,7 @@ func needsDefaultCertificate(in Input) bool {
 	if !slices.ContainsFunc(in.Main.Spec.TLS, func(tls networkingv1.IngressTLS) bool { return tls.SecretName == "" }) {
 		return false
 	}
-	return servesAnyHost(in) || slices.ContainsFunc(RuleHosts(in.Main), func(host string) bool {
-		return len(tlsEntries(in.Main, host)) > 0 && certificateFor(in, host) == "" && !in.Neighbors.withSecret.Has(host)
+	return ServesUnlistedHosts(in.Main) || slices.ContainsFunc(RuleHosts(in.Main), func(host string) bool {
+		return len(tlsEntries(in.Main, host)) > 0 && certificateFor(in, host) == "" && !in.Hosts[host].withSecret
 	})
 }

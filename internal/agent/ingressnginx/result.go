@@ -27,7 +27,7 @@ type Result struct {
 func (in Input) SelectsClients() bool {
 	s := in.parseSettings()
 	deniesSome := s.deniesLocations() && !s.rejected
-	return routespec.SelectsClients(*s.intendedRule()) || deniesSome || len(in.Neighbors.clientAuth) > 0
+	return routespec.SelectsClients(*s.intendedRule()) || deniesSome || in.Hosts.verifiesClients()
 }
 
 // Translate converts an Ingress to the virtual hosts of its Route.

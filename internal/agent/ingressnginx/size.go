@@ -9,6 +9,7 @@ import (
 	"maps"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -23,6 +24,8 @@ const (
 	compressionBytes = 56
 	// cipherSuiteBytes is that of an entry of VirtualHost.CipherSuites, with the name of the field.
 	cipherSuiteBytes = 56
+	// addedHeadersBytes covers the names of the headers that hidePassword and addForwardedPrefix change.
+	addedHeadersBytes = 128
 	// hstsBytes is the largest encoded size of VirtualHost.StrictTransportSecurity.
 	hstsBytes = 96
 
@@ -96,11 +99,15 @@ func (t *translation) routeBytes(in Input) int64 {
 	s := &t.settings
 	common := ruleBytes + jsonsize.Estimate(s.rule, routespec.MaxRulesBytes) + len(s.rewrite)
 	common += len(s.upstreamHost) + s.fallback.ruleBytes() + s.mirror.ruleBytes()
+	if s.forwardedPrefix != "" || s.rule.BasicAuth != nil {
+		common += addedHeadersBytes + len(s.forwardedPrefix)
+	}
+	common += in.Hosts.inheritedHeaderBytes()
 	if s.compression(in.Class.Compression) != nil {
 		common += compressionBytes
 	}
 	if s.response != nil {
-		common += len(s.response.Location)
+		common += s.response.encodedSize()
 	}
 	if s.rewriteRedirect != nil {
 		common += s.rewriteRedirect.encodedSize()
@@ -108,6 +115,9 @@ func (t *translation) routeBytes(in Input) int64 {
 	var locations int64
 	for _, l := range s.locations {
 		locations += int64(common + len(l.path.Value) + l.encodedSize())
+	}
+	if s.appRoot != nil {
+		locations += int64(common + s.appRoot.encodedSize())
 	}
 	var answers int // Each path can repeat them.
 	for _, a := range s.answers {
@@ -124,6 +134,9 @@ func (t *translation) routeBytes(in Input) int64 {
 	byHost := map[string]int64{}
 	for _, e := range entries(in.Main) {
 		size := common + answers + (1+len(s.answers))*len(e.path)
+		if in.Hosts[e.host].regex || s.rule.Affinity != nil {
+			size += 2 * len(e.literalPath()) // The path is repeated as the tie breaker, and in a cookie.
+		}
 		if _, diverted := t.diverted[e.hostPath()]; diverted {
 			// The variants replace the rule of the main Ingress.
 			size += ruleBytes - common + variants + len(s.splits)*len(e.path)
@@ -147,16 +160,43 @@ func (t *translation) routeBytes(in Input) int64 {
 		block = int64(jsonsize.Estimate(*in.Class.Block, routespec.MaxRulesBytes))
 	}
 	for name, source := range pathSources(in) {
-		total += int64(hostBytes+len(name)) + defaultBackend + locations + block
-		if len(in.Main.Spec.TLS) > 0 || in.Neighbors.tls.Has(name) || in.Class.DefaultCertificate != nil {
-			total += hstsBytes
-		}
+		total += int64(hostBytes+hstsBytes+len(name)) + defaultBackend + locations + block
 		total += int64(len(s.cipherSuites)) * cipherSuiteBytes
 		for _, host := range source {
 			total += byHost[host]
 		}
 	}
 	return total
+}
+
+// inheritedHeaderBytes returns the most that the server snippets of neighbors add to a rule.
+func (h Hosts) inheritedHeaderBytes() (most int) {
+	for _, host := range h {
+		bytes := 0
+		for _, headers := range host.headers {
+			bytes += headers.encodedSize()
+		}
+		most = max(most, bytes)
+	}
+	return most
+}
+
+// limitNeighbors returns in.Hosts, without the settings of neighbors if only those make the Route too large. One
+// Ingress must not take down another.
+func (t *translation) limitNeighbors(in Input) Hosts {
+	fits := func(in Input) bool {
+		return len(pathSources(in)) <= maxItems && t.routeBytes(in) <= routespec.MaxRulesBytes
+	}
+	if fits(in) {
+		return in.Hosts
+	}
+
+	in.Hosts = in.Hosts.withoutGrowth(in.Main)
+	if fits(in) {
+		t.problems.Add(feedback.ReasonSettingIgnored, "The aliases, server snippets and regular expressions of other Ingresses "+
+			"with the same host do not apply to this one, because it would become too large; split it")
+	}
+	return in.Hosts
 }
 
 // pathSources returns the names for which planHosts may return a plan. Each has the hosts of spec.rules
@@ -186,7 +226,7 @@ func pathSources(in Input) map[string][]string {
 			sources[plan.name] = []string{plan.aliasOf}
 		}
 	}
-	if !servesAnyHost(in) {
+	if !ServesUnlistedHosts(in.Main) {
 		return sources
 	}
 

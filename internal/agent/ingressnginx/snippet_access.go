@@ -3,10 +3,8 @@ package ingressnginx
 import (
 	"cmp"
 	"errors"
-	"net/http"
 	"slices"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
@@ -47,7 +45,7 @@ func (s *snippetParser) decideRemainingClients(allow bool) error {
 		return errors.New("conflicts with the annotation satisfy; remove one of the two")
 	case allow:
 	case len(s.allowed) == 0:
-		s.response = cmp.Or(s.response, &v1alpha1.Response{StatusCode: http.StatusForbidden})
+		s.response = cmp.Or(s.response, denyAll())
 	default:
 		for _, prefix := range s.allowed {
 			s.rule.SourceRanges = append(s.rule.SourceRanges, prefix.String())

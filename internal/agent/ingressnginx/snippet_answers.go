@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -13,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/regex"
-	networkingv1 "k8s.io/api/networking/v1"
 )
 
 var (
@@ -117,20 +117,12 @@ func (s *snippetParser) answerDirective(d directive, wholeHost bool) error {
 	if err != nil {
 		return err
 	}
-	if pattern != "" || r.target.path != "" {
+	if wholeHost || pattern != "" || r.target.path != "" {
 		return s.addAnswer(answer{reply: r, wholeHost: wholeHost}, pattern)
 	}
 
-	if wholeHost {
-		if r.response.Location == "" {
-			return errDirectiveUnsupported // A denial would not cover the Exact paths of other Ingresses.
-		}
-		if err := s.addAnswer(answer{reply: r, wholeHost: true}, ""); err != nil {
-			return err
-		}
-	}
 	if s.response == nil {
-		s.response = &r.response
+		s.response = &r
 	}
 	return nil
 }
@@ -148,6 +140,9 @@ func (s *snippetParser) ifBlock(d directive, wholeHost bool) error {
 		return errors.New(`contains no "return" or redirect; set conditional headers in the application`)
 	case testsPlainHTTP(variable, operator, value) && pattern == "" && redirectsToHTTPS(r.response):
 		s.redirect = redirectAlways
+		if r.response.StatusCode != http.StatusPermanentRedirect {
+			s.differ(DifferenceSchemeRedirect)
+		}
 		return nil
 	}
 
@@ -226,8 +221,6 @@ func (s *snippetParser) addAnswer(a answer, pattern string) error {
 	switch {
 	case s.response != nil:
 		return nil // An earlier directive answers all requests.
-	case a.wholeHost && a.path == nil && a.denies():
-		return errors.New("would not cover the Exact paths of other Ingresses; move it to the configuration-snippet of each Ingress")
 	case len(s.answers) >= maxFixedLocations:
 		return fmt.Errorf("exceeds the limit of %d redirects and conditions; remove some", maxFixedLocations)
 	}
@@ -242,7 +235,7 @@ func (s *snippetParser) addAnswer(a answer, pattern string) error {
 func (s *settings) checkHostConditions(in Input, plans []hostPlan) {
 	i := slices.IndexFunc(s.answers, func(a answer) bool { return a.host != nil })
 	hasWildcard := slices.ContainsFunc(plans, func(plan hostPlan) bool { return strings.HasPrefix(plan.name, "*") })
-	if i < 0 || (!hasWildcard && !servesAnyHost(in)) {
+	if i < 0 || (!hasWildcard && !ServesUnlistedHosts(in.Main)) {
 		return
 	}
 
@@ -255,9 +248,8 @@ func (s *settings) checkHostConditions(in Input, plans []hostPlan) {
 
 // conditionHost returns the value of $host for the conditions. The generated name stands for the host that it repeats.
 func conditionHost(in Input, plan hostPlan) string {
-	original := cmp.Or(plan.aliasOf, plan.foreignOriginal)
-	if plan.name == in.Hostname && original != "" && original != v1alpha1.AliasOfUnlistedHosts {
-		return original
+	if plan.name == in.Hostname {
+		return plan.original()
 	}
 	return plan.name
 }
@@ -267,7 +259,7 @@ func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
 	for i, a := range s.answers {
 		if a.wholeHost && a.appliesTo(host) {
-			rule := s.replyRule(a.reply, a.pathMatch(rankServerAnswer))
+			rule := s.serverReplyRule(a.reply, a.pathMatch(int32(rankServerAnswer-i))) // The first match wins.
 			rule.Method = a.method
 			rules = append(rules, rule)
 			s.answers[i].used = true
@@ -279,15 +271,15 @@ func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 // pathAnswerRules returns the rules that answer requests for e, which has the match path. complete is true if they
 // leave no request for its backend. hasRoot is the result of answersCoverRoot.
 func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1alpha1.PathMatch) (rules []v1alpha1.RouteRule, complete bool) {
-	exact := e.pathType == networkingv1.PathTypeExact
+	exact := e.isExact()
 	for i, a := range s.answers {
-		if !a.appliesTo(host) || (a.wholeHost && !exact) {
+		if a.wholeHost || !a.appliesTo(host) {
 			continue
 		}
 
 		r, match, matches := a.reply, path, true
 		if a.path != nil && exact {
-			r, matches = a.replyAt(e.path)
+			r, matches = a.replyAt(e.literalPath())
 		} else if a.path != nil {
 			r, match = s.narrowAnswer(a, hasRoot, e, path)
 			matches = match != nil
@@ -296,7 +288,7 @@ func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1a
 			continue
 		}
 
-		rule := s.replyRule(r, match)
+		rule := s.pathReplyRule(r, match)
 		rule.Method = a.method
 		rules = append(rules, rule)
 		s.answers[i].used = true
@@ -362,7 +354,7 @@ func (s *settings) entryStart(e entry) string {
 	switch {
 	case e.isDefaultBackend():
 		return ""
-	case s.isExpression(e):
+	case e.isExpression():
 		expression, err := s.pathExpression(e)
 		if err != nil {
 			return ""

@@ -159,6 +159,7 @@ func TestSettingsOfChartsAreAcceptedOrReported(t *testing.T) {
 		{lines: []string{auth, inPath + `auth_request_set $part $upstream_cookie_s_1; access_by_lua_block { if ngx.var.part ~= "" then ` +
 			`ngx.header["Set-Cookie"] = "s_1=" .. ngx.var.part .. ngx.var.auth_cookie:match("(; .*)") end }`}},
 		{lines: []string{auth, "enable-global-auth=true"}},
+		{lines: []string{inHost + "if ($request_method = TRACE) { return 405; }"}},
 
 		{[]string{"enable-global-auth=true"}, "would not be authenticated"},
 		{[]string{"backend-protocol=FCGI"}, "unsupported protocol"},
@@ -170,7 +171,6 @@ func TestSettingsOfChartsAreAcceptedOrReported(t *testing.T) {
 		{[]string{inPath + "if ($request_uri ~ token=) { return 403; }"}, "can match the query"},
 		{[]string{inPath + `if ($uri ~ \.bak$) { return 403; }`}, "outside the paths"},
 		{[]string{inPath + "if ($host = b.c.test) { return 403; }", "*.c.test Prefix / web"}, "list of hosts"},
-		{[]string{inHost + "if ($request_method = TRACE) { return 405; }"}, "other Ingresses"},
 		{[]string{inPath + "allow 10.1.0.0/16; deny 10.0.0.0/8;"}, "overlaps"},
 		{[]string{inPath + "return 403;", "ssl-passthrough=true"}, "bypasses the denials"},
 	} {

@@ -90,7 +90,6 @@ func TestGeneratedNameKeepsDenialOfForeignHost(t *testing.T) {
 func TestUntranslatableRestrictionOfServerRefusesHost(t *testing.T) {
 	for _, snippet := range []string{
 		`allow 192.0.2.0/24; deny all;`,
-		`return 403;`,
 		`if ($http_x_key != a) { return 403; }`,
 		`auth_request /check;`,
 		`ssl_verify_client on;`,

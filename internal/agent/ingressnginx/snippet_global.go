@@ -24,6 +24,8 @@ var (
 type GlobalSnippet struct {
 	// These stand for directives whose equivalents are fields of a class.
 	SetsTLS, TrustsProxies, RedirectsToHTTPS bool
+	// RaisesHeaderLimits is true if it has the difference DifferenceRaisedHeaderLimits.
+	RaisesHeaderLimits bool
 	// Rest holds the other directives.
 	Rest string
 	// FiltersClients is true if Rest has allow or deny outside of blocks.
@@ -37,7 +39,7 @@ func SplitGlobalSnippet(text string) GlobalSnippet {
 		return GlobalSnippet{Rest: text}
 	}
 
-	var snippet GlobalSnippet
+	snippet := GlobalSnippet{RaisesHeaderLimits: slices.ContainsFunc(directives, directive.raisesHeaderLimits)}
 	var rest []directive
 	for _, d := range slices.DeleteFunc(directives, changesNoAnswer) {
 		switch d.name {
@@ -72,7 +74,7 @@ func changesNoAnswer(d directive) bool {
 		return !slices.ContainsFunc(d.block, func(inner directive) bool { return !changesNoAnswer(inner) })
 	case d.name == "server":
 		return servesStatus(d)
-	case strings.HasSuffix(d.name, "_read_timeout") || strings.HasSuffix(d.name, "_send_timeout"):
+	case strings.HasSuffix(d.name, "_read_timeout"), strings.HasSuffix(d.name, "_send_timeout"), d.name == "proxy_request_buffering":
 		return false
 	}
 	return isTuning(d) || definitions.Has(d.name) || globalTuning.MatchString(d.name)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
 )
 
 // These are limits of the Route schema.
@@ -144,7 +145,8 @@ func (s *snippetParser) hideBackendHeader(name string) error {
 }
 
 func (s *snippetParser) addResponseHeader(args []string) error {
-	if len(args) == 3 && args[2] == "always" {
+	always := len(args) == 3 && args[2] == "always"
+	if always {
 		args = args[:2]
 	}
 	if len(args) != 2 {
@@ -159,6 +161,11 @@ func (s *snippetParser) addResponseHeader(args []string) error {
 	header, err := snippetHeader(args[0], args[1], unescapedTemplate)
 	if err != nil {
 		return err
+	}
+
+	header.SkipErrors = !always && !header.Template
+	if !always && header.Template {
+		s.differ(DifferenceHeaderOnErrors)
 	}
 	return s.editHeaders(&s.rule.ResponseHeaders, func(changes *v1alpha1.HeaderChanges) {
 		changes.Add = append(changes.Add, header)
@@ -186,6 +193,26 @@ func (s *settings) replaceHeader(field **v1alpha1.HeaderChanges, name, value str
 			changes.Remove = append(changes.Remove, lowerName)
 		}
 	})
+}
+
+// addRequestHeaders sets headers in one rule, unless a snippet has already changed them. An empty value removes a header.
+func (s *settings) addRequestHeaders(rule *v1alpha1.RouteRule, headers ...v1alpha1.Header) {
+	var changes v1alpha1.HeaderChanges
+	for _, header := range headers {
+		if header.Value == "" || header.Template { // A template can be empty.
+			changes.Remove = append(changes.Remove, strings.ToLower(header.Name))
+		}
+		if header.Value != "" {
+			changes.Set = append(changes.Set, header)
+		}
+	}
+
+	changed := settings{rule: *rule}
+	if err := changed.inherit(&changed.rule.RequestHeaders, &changes, nil); err != nil {
+		s.problems.Add(feedback.ReasonSettingIgnored, "The request header %s is left unchanged because the Ingress %v", headers[0].Name, err)
+		return
+	}
+	rule.RequestHeaders = changed.rule.RequestHeaders
 }
 
 // editHeaders applies edit to the changes in a field of s.rule, unless the hub would refuse the result.

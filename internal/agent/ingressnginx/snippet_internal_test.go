@@ -62,6 +62,7 @@ func TestAnnotationsSetRuleFields(t *testing.T) {
 	got := parseAnnotations(newIngress("limit-rps=15", "limit-whitelist=10.0.0.1", "denylist-source-range=192.0.2.0/24",
 		`configuration-snippet=proxy_set_header X-Org $remote_user; proxy_set_header Origin ""; more_set_headers "A: b; c";`).Annotations)
 	want := v1alpha1.RouteRule{
+		BufferBody:         true,
 		DeniedSourceRanges: []string{"192.0.2.0/24"},
 		ClientLimits:       &v1alpha1.ClientLimits{RequestsPerSecond: 15, ExemptRanges: []string{"10.0.0.1/32"}},
 		RequestHeaders: &v1alpha1.HeaderChanges{

@@ -1,22 +1,27 @@
 package ingressnginx
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/regex"
 )
 
 const (
 	maxFixedLocations = 64
 
-	// These ranks are above that of any path of an Ingress, in the order in which nginx tries them.
-	rankServerAnswer = 4 * maxPath
+	// These ranks are above that of any path of an Ingress, in the order in which nginx tries them. The first two
+	// also precede exact paths.
+	rankServerAnswer = rankAppRoot + 2*maxPath
+	rankAppRoot      = lb.RankBeforeExact
 	rankFinalPrefix  = 3 * maxPath
 	rankExpression   = 2 * maxPath
 )
@@ -28,13 +33,15 @@ var finalLookahead = regexp.MustCompile(`^(.*[^\\])\(\?!([\w/-]{1,32})\)(?:\.\*\
 type fixedLocation struct {
 	reply
 	path v1alpha1.PathMatch
-	// finalPrefix is the path of a location with the modifier ^~, which wins over regular expressions.
-	finalPrefix string
+	// prefix is the path of a location that matches the start of a path. Otherwise, it is "".
+	prefix string
+	// final is true for the modifier ^~, with which a prefix wins over regular expressions.
+	final bool
 }
 
 // deniesLocations reports whether a snippet answers any request with an error.
 func (s *settings) deniesLocations() bool {
-	return s.lostDenial || (s.response != nil && s.response.StatusCode >= http.StatusBadRequest) ||
+	return s.lostDenial || (s.response != nil && s.response.denies()) ||
 		slices.ContainsFunc(s.locations, fixedLocation.denies) || slices.ContainsFunc(s.answers, answer.denies)
 }
 
@@ -47,10 +54,6 @@ func (s *settings) addLocation(l fixedLocation) error {
 	}
 	s.locations = append(s.locations, l)
 	return nil
-}
-
-func exactLocation(path string, response v1alpha1.Response) fixedLocation {
-	return fixedLocation{path: v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: path}, reply: reply{response: response}}
 }
 
 // snippetExpression returns an expression for the whole values in which nginx finds pattern.
@@ -138,11 +141,11 @@ func (s *snippetParser) locationBlock(d directive) error {
 		return errDirectiveArguments
 	case modifier == "=":
 		l.path = v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: path}
+		l.contentType = cmp.Or(typesByExtension[strings.ToLower(filepath.Ext(path))], l.contentType)
 	case (modifier == "" || modifier == "^~") && path != "/":
 		l.path = prefixLocation(path)
-		if modifier == "^~" {
-			l.finalPrefix = path
-		}
+		l.prefix = path
+		l.final = modifier == "^~"
 	default:
 		return errDirectiveArguments
 	}
@@ -166,29 +169,37 @@ func splitLocation(args []string) (modifier, path string) {
 }
 
 // locationRules returns the rules for the fixed locations of a host that has the given paths.
-func (s *settings) locationRules(paths []entry) []v1alpha1.RouteRule {
+func (s *settings) locationRules(host mergedHost, paths []entry) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
 	for _, l := range s.locations {
-		// Only a longer prefix wins over a final one. With regular expressions, an Ingress has no prefixes.
-		isLonger := func(e entry) bool {
-			return len(e.path) > len(l.finalPrefix) && strings.HasPrefix(e.path, l.finalPrefix)
-		}
-		if l.finalPrefix != "" && (s.regex || !slices.ContainsFunc(paths, isLonger)) {
-			l.path.Rank = int32(rankFinalPrefix + min(len(l.finalPrefix), maxPath-1))
+		if host.regex && l.losesToExpressions() {
+			// nginx never reaches it, because even the path "/" is an expression.
+			if !l.denies() {
+				continue
+			}
+			s.differ(DifferenceUnreachableDenial)
 		}
 
-		rules = append(rules, s.replyRule(l.reply, &l.path))
+		// Only a longer prefix wins over a final one. A host with expressions has no prefixes.
+		isLonger := func(e entry) bool { return len(e.path) > len(l.prefix) && strings.HasPrefix(e.path, l.prefix) }
+		if l.final && (host.regex || !slices.ContainsFunc(paths, isLonger)) {
+			l.path.Rank = int32(rankFinalPrefix + min(len(l.prefix), maxPath-1))
+		}
+		rules = append(rules, s.serverReplyRule(l.reply, &l.path))
 	}
 	return rules
 }
 
-// hasLocationFor reports whether a fixed location gets all requests that match path, which may be nil.
-func (s *settings) hasLocationFor(path *v1alpha1.PathMatch) bool {
-	return path != nil && slices.ContainsFunc(s.locations, func(l fixedLocation) bool {
-		// A canary's rule would win over a denial with the same rank.
-		deniesPrefix := l.denies() && path.Type == v1alpha1.PathPrefix &&
-			int(l.path.Rank) == len(path.Value) && l.path == prefixLocation(path.Value)
-		return deniesPrefix || l.path == *path
+func (l fixedLocation) losesToExpressions() bool { return l.prefix != "" && !l.final }
+
+// hasLocationFor reports whether a fixed location replaces the rule for e. A canary's rule would otherwise win over
+// a location with the same rank.
+func (s *settings) hasLocationFor(e entry) bool {
+	return slices.ContainsFunc(s.locations, func(l fixedLocation) bool {
+		if e.isExact() {
+			return l.path.Type == v1alpha1.PathExact && l.path.Value == e.path
+		}
+		return l.denies() && l.prefix == e.path
 	})
 }
 

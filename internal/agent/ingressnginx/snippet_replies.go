@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/model/translate"
+	"k8s.io/utils/ptr"
 )
 
 // statusCloseConnection is special to nginx.
@@ -36,6 +37,28 @@ type reply struct {
 	target redirectTarget
 	// headers, if set, replaces the response headers of the Ingress.
 	headers *v1alpha1.HeaderChanges
+	// contentType is that of a body unless the headers have one. It is "" for nginx's default.
+	contentType string
+	// byAccessCheck is true for the answer of "deny". Unlike "return", that runs after the redirect to HTTPS.
+	byAccessCheck bool
+}
+
+// maxResponseBody is a limit of the Route schema, in bytes.
+const maxResponseBody = 1024
+
+// typesByExtension holds the content types that nginx chooses for the usual extensions of a fixed answer.
+var typesByExtension = map[string]string{
+	".css":  "text/css",
+	".html": "text/html",
+	".js":   "application/javascript",
+	".json": "application/json",
+	".txt":  "text/plain",
+	".xml":  "text/xml",
+}
+
+// denyAll returns the answer of the directive "deny all".
+func denyAll() *reply {
+	return &reply{response: v1alpha1.Response{StatusCode: http.StatusForbidden}, byAccessCheck: true}
 }
 
 // redirectTarget keeps the query of the request, and its scheme and hostname unless they are set.
@@ -48,7 +71,7 @@ type redirectTarget struct {
 func (r reply) denies() bool { return r.response.StatusCode >= http.StatusBadRequest }
 
 func (r reply) encodedSize() int {
-	size := len(r.response.Location) + len(r.target.hostname) + len(r.target.path)
+	size := len(r.response.Location) + 6*len(r.response.Body) + len(r.contentType) + len(r.target.hostname) + len(r.target.path)
 	if r.headers != nil {
 		size += jsonsize.Estimate(*r.headers, routespec.MaxRulesBytes)
 	}
@@ -80,19 +103,79 @@ func (r reply) check(path v1alpha1.PathMatch) error {
 	return nil
 }
 
-// replyRule returns a rule that answers the requests for path with r.
-func (s *settings) replyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
-	rule := s.answeringRule(r.response)
-	rule.Path = path
-	if r.denies() || s.rejected {
-		return rule
+// serverReplyRule returns the rule for an answer of the whole host, such as app-root. In nginx, it is outside the
+// locations of the Ingress, so none of their settings apply to it.
+func (s *settings) serverReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
+	if s.mustProtect(r) {
+		return s.pathReplyRule(r, path)
 	}
 
-	rule.ResponseHeaders = cmp.Or(r.headers, rule.ResponseHeaders)
-	if r.target.path != "" {
-		r.redirectIn(&rule)
-	}
+	rule := v1alpha1.RouteRule{Path: path}
+	r.answerIn(&rule, s.serverResponseHeaders)
 	return rule
+}
+
+// pathReplyRule returns the rule for an answer within the paths of the Ingress. RedirectToHTTPS is set if the
+// answer must wait for HTTPS on a host that redirects.
+func (s *settings) pathReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
+	// nginx answers before it checks access. Health checks and CORS preflights rely on that.
+	rule := v1alpha1.RouteRule{CORS: s.rule.CORS}
+	if r.redirects() || s.mustProtect(r) || (s.rejected && !r.denies()) {
+		rule = s.rule // See DifferenceRestrictedRedirect.
+		rule.Affinity = nil
+		rule.Retry = nil
+		rule.RequestHeaders = nil
+		rule.ResponseRewrites = nil
+		rule.BufferBody = false
+		if s.rejected {
+			rule.Path = path
+			return rule
+		}
+	}
+
+	rule.Path = path
+	rule.RedirectToHTTPS = r.byAccessCheck || rule.BasicAuth != nil || rule.ExternalAuth != nil
+	r.answerIn(&rule, s.rule.ResponseHeaders)
+	return rule
+}
+
+// mustProtect reports whether r is content, which a class with locks serves only to the clients that it admits.
+func (s *settings) mustProtect(r reply) bool { return s.locked && r.response.Body != "" && !r.denies() }
+
+func (r reply) redirects() bool {
+	return r.response.StatusCode >= http.StatusMultipleChoices && !r.denies()
+}
+
+// answerIn makes rule answer with r. inherited holds the header changes around the directive, and may be nil.
+func (r reply) answerIn(rule *v1alpha1.RouteRule, inherited *v1alpha1.HeaderChanges) {
+	rule.Response = &r.response
+	rule.ResponseHeaders = cmp.Or(r.headers, inherited)
+	if r.target.path != "" {
+		r.redirectIn(rule)
+	}
+	if r.response.Body != "" {
+		rule.ResponseHeaders = withContentType(rule.ResponseHeaders, cmp.Or(r.contentType, "text/html"))
+	}
+}
+
+// withContentType returns a copy of headers that sets one Content-Type: their own, or else fallback.
+func withContentType(headers *v1alpha1.HeaderChanges, fallback string) *v1alpha1.HeaderChanges {
+	const name = "Content-Type"
+	changes := ptr.Deref(headers, v1alpha1.HeaderChanges{})
+	contentType := v1alpha1.Header{Name: name, Value: fallback}
+	for _, header := range slices.Concat(changes.Add, changes.Set) {
+		if strings.EqualFold(header.Name, name) {
+			contentType = header
+			contentType.SkipErrors = false
+		}
+	}
+
+	changes.Add = headersExcept(changes.Add, name)
+	changes.Set = headersExcept(changes.Set, name)
+	if len(changes.Set) < maxHeaderChanges {
+		changes.Set = append(changes.Set, contentType)
+	}
+	return &changes
 }
 
 // blockReply returns the answer of the directives in a location or an if block. It is nil if none answers.
@@ -107,13 +190,17 @@ func (s *snippetParser) blockReply(block []directive, hasGroups bool) (pattern s
 	}
 
 	var first, denial *reply
+	var contentType string
 	for _, d := range block {
 		var err error
 		switch {
-		case isTuning(d), d.name == "allow", d.name == "internal", d.name == "default_type", setsContentLength(d):
+		case isTuning(d), d.name == "allow", d.name == "internal", setsContentLength(d):
+		case d.name == "default_type":
+			contentType = strings.Join(d.args, " ")
+			_, err = snippetHeader("Content-Type", contentType, unescapedTemplate)
 		case d.name == "deny":
 			// The block has no backend, so allowed clients cannot reach one either.
-			denial = &reply{response: v1alpha1.Response{StatusCode: http.StatusForbidden}}
+			denial = denyAll()
 		case d.name == "add_header", d.name == "more_set_headers":
 			err = s.headerDirective(d)
 		case first == nil && (d.name == "return" || d.name == "rewrite"):
@@ -137,6 +224,7 @@ func (s *snippetParser) blockReply(block []directive, hasGroups bool) (pattern s
 		return "", &reply{response: v1alpha1.Response{StatusCode: http.StatusNotFound}}, nil
 	}
 	first.headers = s.rule.ResponseHeaders
+	first.contentType = contentType
 	return pattern, first, nil // It runs before the access checks.
 }
 
@@ -167,14 +255,28 @@ func returnReply(args []string, hasGroups bool) (reply, error) {
 	switch {
 	case status == statusCloseConnection:
 		return reply{response: v1alpha1.Response{StatusCode: http.StatusForbidden}}, nil
-	case status >= 400 && status <= 599, status >= 200 && status <= 299 && text == "":
-		return reply{response: v1alpha1.Response{StatusCode: int32(status)}}, nil
+	case status >= 200 && status <= 299, status >= 400 && status <= 599:
+		return bodyReply(status, text)
 	case status < 301 || status > 308 || text == "":
-		return reply{}, errors.New("returns a body or an unsupported status; return an error or a redirect")
+		return reply{}, errors.New("returns an unsupported status; return a success, an error or a redirect")
 	case hasGroups && groupReference.MatchString(text):
 		return queryKeepingReply(status, text)
 	}
 	return templateReply(status, text)
+}
+
+// bodyReply returns the reply for a status that is not a redirect. An error is more important than its text, so it
+// loses a body that cannot be sent.
+func bodyReply(status int, body string) (reply, error) {
+	r := reply{response: v1alpha1.Response{StatusCode: int32(status)}}
+	switch {
+	case status == http.StatusNoContent:
+	case len(body) <= maxResponseBody && !strings.Contains(body, "$"):
+		r.response.Body = body
+	case !r.denies():
+		return reply{}, errors.New("returns a body with variables or with more than 1,024 bytes; serve it from the application")
+	}
+	return r, nil
 }
 
 // rewriteReply converts a rewrite that redirects. pattern is the expression for its paths, or "" for all.

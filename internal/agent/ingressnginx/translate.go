@@ -2,18 +2,15 @@ package ingressnginx
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
-	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -50,8 +47,8 @@ type Input struct {
 	CertifiedNames map[string]sets.Set[string]
 	// Access says which hosts the namespace may use.
 	Access Access
-	// Neighbors holds what other Ingresses enable for the hosts of Main.
-	Neighbors HostSettings
+	// Hosts is the result of MergeHosts for Main. If it is nil, Main has no neighbors.
+	Hosts Hosts
 	// Prepared holds what the annotations of Main refer to.
 	Prepared Prepared
 }
@@ -82,7 +79,10 @@ func translateIngress(in Input) *translation {
 	t.usePrepared(in.Prepared)
 	t.useHeaderMaps(in.Main, in.Prepared.ConfigMaps)
 
-	t.regexHosts = in.Neighbors.regex
+	if in.Hosts == nil {
+		in.Hosts = MergeHosts(in.Main, nil)
+	}
+	in.Hosts = t.limitNeighbors(in)
 
 	plans, err := t.planWithinLimits(in)
 	if err != nil {
@@ -91,7 +91,7 @@ func translateIngress(in Input) *translation {
 	}
 
 	t.checkHostConditions(in, plans)
-	if len(plans) == 0 && in.SharedByTenants && servesAnyHost(in) {
+	if len(plans) == 0 && in.SharedByTenants && ServesUnlistedHosts(in.Main) {
 		t.problems.Add(clusterv1.ReasonNotSupported,
 			"Rules without a host are not served because other clusters share the address; set spec.rules[].host")
 	}
@@ -137,8 +137,9 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 	}
 
 	host.Rules = t.withLastResort(in, plan, host.Rules)
+	t.inheritHeaders(in.Hosts[plan.original()], host.Rules)
 	host.Block = (*v1alpha1.Block)(in.Class.Block).DeepCopy()
-	host.StrictTransportSecurity = t.hsts(in, plan.name)
+	host.StrictTransportSecurity = t.hsts(in)
 	host.ExpectsDefaultCertificate = in.Canary == nil && !t.passthrough && in.expectsDefaultCertificate(plan.name)
 	if plan.name != "" {
 		host.Hostnames = []string{plan.name}
@@ -163,17 +164,21 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 
 	redirects := t.redirect.appliesTo(in.usesTLS(plan.name))
 	host := conditionHost(in, plan)
-	hasRoot := t.answersCoverRoot(plan.paths)
+	paths := t.locate(in, plan.paths)
+	hasRoot := t.answersCoverRoot(paths)
 
 	// A canary has only rules with backends. The Route of its main Ingress holds the answers.
 	var rules, denial []v1alpha1.RouteRule
 	if in.Canary == nil {
-		rules = withHTTPSRedirect(slices.Concat(t.hostAnswerRules(host), t.locationRules(plan.paths)), redirects)
+		rules = slices.Concat(t.hostAnswerRules(host), t.appRootRules(paths), t.locationRules(in.Hosts[plan.original()], paths))
+		for i := range rules {
+			rules[i].RedirectToHTTPS = rules[i].RedirectToHTTPS && redirects
+		}
 	}
 	if t.lostDenial {
 		denial = t.denial()
 	}
-	for _, e := range plan.paths {
+	for _, e := range paths {
 		if _, diverted := t.diverted[e.hostPath()]; in.Canary != nil && !diverted {
 			continue
 		}
@@ -183,13 +188,17 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 			denial = t.dropPath(plan.name, invalid)
 			continue
 		}
-		if t.hasLocationFor(rule.Path) {
+		if t.hasLocationFor(e) {
 			continue
 		}
 
 		answers, complete := t.answerRules(host, hasRoot, e, rule)
 		if in.Canary == nil {
-			for _, answer := range withHTTPSRedirect(answers, redirects) {
+			for _, answer := range answers {
+				answer.RedirectToHTTPS = answer.RedirectToHTTPS && redirects
+				if answer.Response != nil && answer.Response.StatusCode >= http.StatusBadRequest {
+					answer.ErrorPages = t.errorPages(in, e.backend.Service)
+				}
 				if answer.Path == rule.Path { // The others can match outside e.
 					t.exempt(in.Class, &answer, e)
 				}
@@ -219,21 +228,11 @@ func (t *translation) answerRules(host string, hasRoot bool, e entry, rule v1alp
 	case complete:
 		return answers, true
 	case t.response != nil:
-		return append(answers, t.replyRule(reply{response: *t.response}, rule.Path)), true
+		return append(answers, t.pathReplyRule(*t.response, rule.Path)), true
 	case t.rewriteRedirect != nil:
 		return append(answers, t.rewriteRedirectRule(&rule)), true
 	}
 	return answers, false
-}
-
-// withHTTPSRedirect modifies and returns answers. Those that report success also answer over plain HTTP.
-func withHTTPSRedirect(answers []v1alpha1.RouteRule, redirects bool) []v1alpha1.RouteRule {
-	for i := range answers {
-		response := answers[i].Response
-		succeeds := response != nil && response.StatusCode < http.StatusMultipleChoices
-		answers[i].RedirectToHTTPS = redirects && !succeeds
-	}
-	return answers
 }
 
 // backendRules returns the rules that forward the requests for e. rule is the result of ruleFor.
@@ -243,6 +242,9 @@ func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) [
 	dropUnlockedErrorPages(in.Class, &rule)
 	t.addMirror(in, &rule)
 	rule.Compression = t.compression(in.Class.Compression)
+	rule.Affinity = withCookiePath(rule.Affinity, e)
+	t.addForwardedPrefix(&rule)
+	t.hidePassword(&rule)
 	if in.Canary != nil {
 		return t.canaryRules(in, rule, e)
 	}
@@ -259,12 +261,6 @@ func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 		return rule, nil
 	}
 
-	if len(e.path) > maxPath {
-		return rule, &invalidPath{
-			quoted: fmt.Sprintf("%.40q...", e.path),
-			why:    "is too long; use at most 1,000 characters",
-		}
-	}
 	match, groups, invalid := s.pathMatch(e)
 	if invalid != nil {
 		return rule, invalid
@@ -273,29 +269,6 @@ func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 	rule.Path = match
 	rule.RewritePath = s.rewritePath(e.path, groups)
 	return rule, nil
-}
-
-// pathMatch returns the match for the path of e, and the number of its capture groups.
-func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, invalid *invalidPath) {
-	if e.pathType == networkingv1.PathTypeExact {
-		return &v1alpha1.PathMatch{Type: v1alpha1.PathExact, Value: e.path}, 0, nil
-	}
-	if !s.isExpression(e) {
-		prefix := cmp.Or(strings.TrimRight(e.path, "/"), "/")
-		stringPrefix := e.pathType == networkingv1.PathTypeImplementationSpecific && !strings.HasSuffix(e.path, "/")
-		return &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: prefix, StringPrefix: stringPrefix}, 0, nil
-	}
-
-	expression, err := s.pathExpression(e)
-	if err != nil {
-		return nil, 0, &invalidPath{quoted: strconv.Quote(diagnostic.Truncate(e.path, 200)), why: err.Error()}
-	}
-	match = &v1alpha1.PathMatch{
-		Type:  v1alpha1.PathRegularExpression,
-		Value: expression.String(),
-		Rank:  int32(len(e.path)), // The wrapping must not make the path win over longer ones.
-	}
-	return match, expression.Pattern.MaxCap(), nil
 }
 
 // canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if in.Canary
@@ -324,7 +297,7 @@ func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEnt
 			rule.Backend = t.useMainBackend(in, mainEntry.backend)
 			t.fallBackIfIdle(in, &rule, mainEntry.backend.Service)
 		} else {
-			rule.Affinity = cmp.Or(t.canaryAffinity, rule.Affinity)
+			rule.Affinity = cmp.Or(withCookiePath(t.canaryAffinity, mainEntry), rule.Affinity)
 			rule.Backend = t.useBackend(backend)
 		}
 		rules = append(rules, rule)

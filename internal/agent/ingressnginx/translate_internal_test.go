@@ -91,7 +91,7 @@ func TestTranslate(t *testing.T) {
 		shared             bool
 	}{
 		"path types": {main: lines{"a.test Exact /a/ web", "a.test Prefix /b/ web", "*.b.test ImplementationSpecific /c web"},
-			want: lines{"a.test Exact /a/ web:80", "a.test Prefix /b web:80", "*.b.test Prefix /c web:80"}},
+			want: lines{"a.test Exact /a/ web:80", "a.test Prefix /b/ web:80", "*.b.test Prefix /c web:80"}},
 		"generated name serves the first host": {main: lines{root, "b.test Prefix / other"}, hostname: "shop.lb",
 			want: lines{"a.test Prefix / web:80", "b.test Prefix / other:80", "shop.lb Prefix / web:80"}},
 		"generated name is listed": {main: lines{"shop.lb Prefix / web"}, hostname: "shop.lb", want: lines{"shop.lb Prefix / web:80"}},
@@ -100,13 +100,13 @@ func TestTranslate(t *testing.T) {
 		"shared address":              {main: lines{"- Prefix / web"}, hostname: "shop.lb", shared: true, want: lines{"shop.lb Prefix / web:80"}},
 		"shared address without name": {main: lines{"- Prefix / web"}, shared: true, reasons: "NotSupported"},
 		"default backend": {main: lines{root, "default other"},
-			want: lines{"a.test Prefix / web:80", "a.test default other:80", "- default other:80"}},
+			want: lines{"a.test Prefix / web:80", "a.test default other:80"}},
 		"certificates": {main: lines{root, "b.test Prefix / web", "c.other Prefix / web", "tls wild *.test", "tls good a.test", "tls missing c.other"},
 			want: lines{"a.test Prefix / web:80 cert redirect", "b.test Prefix / web:80 wildcard redirect", "c.other Prefix / web:80 redirect"}},
 		"host only in spec.tls": {main: lines{"default web", "tls good a.test", "ssl-redirect=false"}, want: lines{"a.test default web:80 cert", "- default web:80"}},
 		"forced redirect":       {main: lines{root, "force-ssl-redirect=true"}, want: lines{"a.test Prefix / web:80 redirect"}},
 		"rewrite": {main: lines{"a.test Prefix /a(/|$)(.*) web", "a.test Prefix /b web", "rewrite-target=/$2"},
-			want: lines{"a.test RegularExpression (?i)(?:/a(/|$)(.*)).* web:80 rewrite=/$2", "a.test Prefix /b web:80 rewrite=/"}},
+			want: lines{"a.test RegularExpression (?i)(?:/a(/|$)(.*)).* web:80 rewrite=/$2", "a.test RegularExpression (?i)(?:/b).* web:80 rewrite=/"}},
 		"rewrite to the same path": {main: lines{root, "rewrite-target=/"}, want: lines{"a.test Prefix / web:80"}},
 		"rewrite with a variable":  {main: lines{root, "rewrite-target=/$host"}, want: closed, reasons: "IngressRejected"},
 		"invalid expression": {main: lines{root, "a.test ImplementationSpecific /a)(b web", "use-regex=true"},
@@ -191,33 +191,21 @@ func TestParseAnnotations(t *testing.T) {
 	got := parseAnnotations(newIngress("proxy-body-size=8M", "proxy-connect-timeout=3", "proxy-read-timeout=120", "proxy-send-timeout=soon",
 		"backend-protocol=grpcs", "enable-cors=true", "cors-allow-methods=GET", "cors-allow-headers=X-A", "cors-max-age=60").Annotations)
 	want := v1alpha1.RouteRule{MaxBodyBytes: 8 << 20, IdleTimeout: seconds(120),
-		CORS: &v1alpha1.CORS{AllowOrigins: []string{"*"}, AllowMethods: "GET", AllowHeaders: "X-A", MaxAgeSeconds: 60}}
+		CORS: &v1alpha1.CORS{
+			Style: v1alpha1.CORSIngress, AllowOrigins: []string{"*"}, AllowMethods: "GET", AllowHeaders: "X-A", AllowCredentials: true, MaxAgeSeconds: 60,
+		}}
 	if !equality.Semantic.DeepEqual(got.rule, want) || got.protocol != v1alpha1.BackendHTTP2TLS || got.connectTimeout.Duration != 3*time.Second || reasons(got.problems) != "SettingIgnored" {
 		t.Errorf("got %+v with CORS %+v", got, got.rule.CORS)
 	}
 }
 
-func TestOnlyImplementationSpecificIsAStringPrefix(t *testing.T) {
-	for line, want := range map[string]bool{
-		"a.test ImplementationSpecific /login web":  true,
-		"a.test ImplementationSpecific /login/ web": false,
-		"a.test ImplementationSpecific / web":       false,
-		"a.test Prefix /login web":                  false,
-	} {
-		got := translateIngress(Input{Main: newIngress(line)})
-		if got.hosts[0].Rules[0].Path.StringPrefix != want {
-			t.Errorf("%s: stringPrefix is %t, want %t", line, !want, want)
-		}
-	}
-}
-
-func TestHSTSAppliesToHostsWithTLS(t *testing.T) {
+func TestHSTSAppliesToAllHosts(t *testing.T) {
 	for value, want := range map[string]string{"": defaultHSTS, "false": "", "max-age=60": "max-age=60", "soon": ""} {
 		ing := newIngress("a.test Prefix / web", "b.test Prefix / web", "tls good a.test")
 		ing.Annotations[v1alpha1.AnnotationHSTS] = value
 		hosts := translateIngress(Input{Main: ing}).hosts
-		if hosts[0].StrictTransportSecurity != want || hosts[1].StrictTransportSecurity != "" {
-			t.Errorf("%q: got %+v, want %q for a.test only", value, hosts, want)
+		if hosts[0].StrictTransportSecurity != want || hosts[1].StrictTransportSecurity != want {
+			t.Errorf("%q: got %+v, want %q", value, hosts, want)
 		}
 	}
 }

@@ -4,21 +4,32 @@ import (
 	"cmp"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func (h *hostCheck) addToBudget(c *candidate, spec v1alpha1.RouteSpec) {
+// validateRoute returns what the proxies would refuse in the Route of c, and adds that Route to the budget.
+func (h *hostCheck) validateRoute(c *candidate, preview ingressnginx.Preview) (findings []Finding) {
 	route := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "tenant", Name: nameOf(c.ing), CreationTimestamp: c.ing.CreationTimestamp},
-		Spec:       spec,
+		Spec:       preview.Route,
 	}
-	if model := translate.PreviewRoute(route); model != nil {
+	model, problems := translate.PreviewRoute(route)
+	if model != nil {
 		request := translate.RouteCandidate(route, model, nil)
 		request.Namespace = c.ing.Namespace
 		h.admission.Set(request)
 	}
+
+	if preview.Rejected || len(preview.DeniedHosts) > 0 {
+		return nil // The Ingress already has a finding with the cause.
+	}
+	for _, problem := range problems {
+		findings = append(findings, c.finding(Blocked, "The proxies would not apply all of it: %s", problem.Message))
+	}
+	return findings
 }
 
 // checkBudget reports what the proxies would reject if the cluster were a Tenant with the default quota.

@@ -65,8 +65,10 @@ func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
 			addPath(cmp.Or(rule.Host, unlistedHosts), cmp.Or(path.Path, "/"), path.Backend)
 		}
 	}
-	if ing.Spec.DefaultBackend != nil {
-		addPath(unlistedHosts, "", *ing.Spec.DefaultBackend)
+	if backend := ing.Spec.DefaultBackend; backend != nil && ingressnginx.ServesUnlistedHosts(ing) {
+		addPath(unlistedHosts, "", *backend)
+	} else if backend != nil && backend.Service != nil {
+		c.services.Insert(backend.Service.Name)
 	}
 	if len(c.locations) > 1 {
 		c.locations.Delete(unlistedHosts) // Unrelated Ingresses may both have a default backend.
@@ -111,6 +113,8 @@ type hostCheck struct {
 	// neighbors holds the Ingresses whose rules list each host in each class, except canaries.
 	neighbors map[*class]map[string][]*networkingv1.Ingress
 	results   map[hostKey]*Result
+	// rules holds the rules of all Ingresses of each host.
+	rules map[hostKey][]v1alpha1.RouteRule
 	// admission holds a Route for each candidate, under its NAMESPACE/NAME.
 	admission *budget.Admission
 }
@@ -123,6 +127,7 @@ func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 		byHost:    map[string][]*candidate{},
 		neighbors: map[*class]map[string][]*networkingv1.Ingress{},
 		results:   map[hostKey]*Result{},
+		rules:     map[hostKey][]v1alpha1.RouteRule{},
 		admission: budget.NewAdmission(),
 	}
 	for i := range o.Services {
@@ -143,6 +148,9 @@ func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 			continue
 		}
 		for host := range c.hosts {
+			if host == unlistedHosts {
+				h.neighbors[c.class][""] = append(h.neighbors[c.class][""], c.ing) // This is the agent's name for them.
+			}
 			h.neighbors[c.class][host] = append(h.neighbors[c.class][host], c.ing)
 		}
 	}
@@ -150,6 +158,7 @@ func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 		h.checkIngress(c)
 	}
 	h.checkBudget()
+	h.checkDifferences()
 	for _, c := range h.candidates {
 		for host := range c.hosts {
 			h.checkOwnership(c, host)
@@ -194,7 +203,8 @@ func (h *hostCheck) checkIngress(c *candidate) {
 	ofClass := slices.Concat(c.class.findingsFor(c.original), h.inheritedFindings(c, preview))
 	c.class.result.add(ofClass...)
 
-	h.addToBudget(c, preview.Route)
+	findings = append(findings, h.validateRoute(c, preview)...)
+	h.recordRules(c, preview.Route)
 	c.hosts.Insert(preview.Hosts...)
 	for host := range c.hosts {
 		h.byHost[host] = append(h.byHost[host], c)
@@ -294,6 +304,9 @@ func previewFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 		findings = append(findings, c.finding(state, "%s", message))
 	}
 
+	for _, id := range preview.Differences {
+		findings = append(findings, differenceFinding("Ingress "+nameOf(c.ing), id))
+	}
 	if preview.Rejected && !explained {
 		findings = append(findings, c.finding(Blocked, "Fairlead would reject this Ingress"))
 	}

@@ -241,7 +241,7 @@ func TestReportExplainsItself(t *testing.T) {
 	for want, manifests := range map[string]string{
 		"Nothing was checked":                         "",
 		"Fairlead would answer with status 503":       ingressYAML("a/shop", modSecurity, "shop.test"),
-		"Host * (default backends":                    ingressYAML("a/shop", "", "shop.test") + "  defaultBackend: {service: {name: web, port: {number: 80}}}\n",
+		"Host * (default backends":                    ingressYAML("a/shop", "", ""),
 		"Fairlead does not use DHCP":                  serviceYAML("a", "kube-vip.io/loadbalancerIPs: 0.0.0.0", ""),
 		"changes: Annotations of other load balancer": serviceYAML("a", `kube-vip.io/egress: "true"`, ""),
 		"address pools were not checked":              serviceYAML("a", "metallb.io/address-pool: edge", ""),

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/cli/output"
 )
 
@@ -15,8 +16,10 @@ import (
 type State string
 
 const (
-	// Ready means that the check found no difference.
+	// Ready means that the check found no difference, apart from notes.
 	Ready State = "ready"
+	// Note is only the state of a Finding. It concerns unusual requests, and leaves its host ready.
+	Note State = "note"
 	// Changes means that it can move, but behaves differently or needs a setting.
 	Changes State = "changes"
 	// Blocked means that it would stop working or lose a protection.
@@ -29,6 +32,8 @@ type Finding struct {
 	// Object is the kind, namespace and name of the cause.
 	Object  string `json:"object"`
 	Message string `json:"message"`
+	// Difference names the row of docs/reference/nginx-differences.md that the finding stands for, if any.
+	Difference ingressnginx.DifferenceID `json:"difference,omitempty"`
 }
 
 // Result is the verdict for a host, a Service or a class. Its state is that of its worst finding.
@@ -56,7 +61,7 @@ func (r *Result) add(findings ...Finding) {
 
 // worsen sets the state, unless the current one is worse.
 func (r *Result) worsen(state State) {
-	if r.State != Blocked && state != Ready {
+	if r.State != Blocked && state != Ready && state != Note {
 		r.State = state
 	}
 }

@@ -177,6 +177,10 @@ func (c *class) translateProxying() {
 		c.translate(key, setDefault(key, value(key)))
 	}
 
+	if strings.EqualFold(value("proxy-request-buffering"), "off") {
+		c.translate("proxy-request-buffering", setDefault("proxy-request-buffering", "off"))
+	}
+
 	// The larger timeout applies to both directions, so a short one needs the default of the other.
 	read, send := c.number("proxy-read-timeout"), c.number("proxy-send-timeout")
 	if read != "" || send != "" {

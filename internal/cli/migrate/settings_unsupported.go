@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -25,7 +26,8 @@ var unsupportedKeys = []unsupported{
 		defaults: map[string]string{"use-forwarded-headers": "false", "enable-real-ip": "false"},
 		concerns: allIngresses,
 		advice: "if a proxy is in front, list its ranges from proxy-real-ip-cidr, but never 0.0.0.0/0, " +
-			"in spec.ingress.trustedProxies of the LoadBalancerClass",
+			"in spec.ingress.trustedProxies of the LoadBalancerClass, and let it keep the Host header, " +
+			"because Fairlead does not use its X-Forwarded-Host and X-Forwarded-Port",
 	},
 	{
 		defaults: map[string]string{"forwarded-for-header": "X-Forwarded-For"},
@@ -133,6 +135,15 @@ func (c *class) checkUnsupported(o *Objects) {
 		c.loseRestriction("plugins runs Lua, which may restrict access" + thenRemove)
 	}
 	c.checkAnnotationPolicy(o)
+
+	value := c.controller.value
+	raisesLimits := ingressnginx.RaisesHeaderLimit(value("large-client-header-buffers")) ||
+		ingressnginx.RaisesHeaderLimit(value("client-header-buffer-size")) ||
+		ingressnginx.SplitGlobalSnippet(value("http-snippet")+"\n"+value("server-snippet")).RaisesHeaderLimits
+	if raisesLimits {
+		finding := differenceFinding(c.object(), ingressnginx.DifferenceRaisedHeaderLimits)
+		c.differences = append(c.differences, difference{finding, allIngresses})
+	}
 
 	for _, u := range unsupportedKeys {
 		const format = "A class has no equivalent of %s; %s"

@@ -1,8 +1,5 @@
 package ingress
 
-// As in ingress-nginx, TLS and regular expressions are properties of a host. This file finds what the
-// other Ingresses of a host contribute.
-
 import (
 	"context"
 	"fmt"
@@ -19,32 +16,45 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// readNeighbors sets in.Neighbors, and reports the paths that only another controller serves.
+// As in ingress-nginx, TLS, regular expressions, aliases and server snippets are properties of a host. This file
+// finds the other Ingresses of a host, for ingressnginx.MergeHosts.
+
+// readNeighbors sets in.Hosts, and reports the paths that only another controller serves.
 func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a arbiter) error {
-	in.Neighbors = ingressnginx.NewHostSettings()
+	hosts := ingressnginx.RuleHosts(in.Main)
+	if ingressnginx.ServesUnlistedHosts(in.Main) {
+		hosts = append(hosts, "")
+	}
+	hosts = slices.DeleteFunc(hosts, in.Access.Denies)
+
+	neighbors := map[string][]*networkingv1.Ingress{}
 	leftBehind := sets.New[string]()
-	hosts := slices.DeleteFunc(ingressnginx.RuleHosts(in.Main), in.Access.Denies)
 	for _, host := range hosts[:min(len(hosts), routespec.MaxVirtualHosts)] { // The others are not served.
 		served, foreign, err := b.ingressesOfHost(ctx, host, b.classes)
 		if err != nil {
 			return err
 		}
-		leftBehind.Insert(ingressnginx.WithOtherPaths(foreign, served, host)...)
+		if host != "" {
+			leftBehind.Insert(ingressnginx.WithOtherPaths(foreign, served, host)...)
+		}
 
-		neighbors, err := a.contributors(ctx, in.Main, host, b.verdicts[host].owner.namespace, served)
+		neighbors[host], err = a.contributors(ctx, in.Main, host, b.verdicts[host].owner.namespace, served)
 		if err != nil {
 			return err
 		}
-		for _, neighbor := range neighbors {
-			in.Neighbors.Add(neighbor, host)
-		}
 	}
+	in.Hosts = ingressnginx.MergeHosts(in.Main, neighbors)
 
 	if leftBehind.Len() > 0 && in.Canary == nil {
 		b.problems.Add(feedback.ReasonHostSplit, "Requests to this address bypass the paths and access restrictions of Ingress %s, "+
 			"which has the same host and another IngressClass; move all Ingresses of a host together", diagnostic.List(sets.List(leftBehind), 3))
 	}
-	return nil
+
+	if in.Access == nil {
+		return nil
+	}
+	// The neighbor reports the conflicts over its alias.
+	return b.checkHosts(ctx, in, a, in.Hosts.InheritedAliases())
 }
 
 // ingressesOfHost returns the Ingresses that list host, except canaries: the agent's own, and the others.
@@ -76,7 +86,7 @@ func (a arbiter) contributors(
 
 	var found []*networkingv1.Ingress
 	for _, ing := range served {
-		if !ingressnginx.HasHostSettings(ing) || client.ObjectKeyFromObject(ing) == client.ObjectKeyFromObject(main) {
+		if !ingressnginx.AffectsNeighbors(ing) || client.ObjectKeyFromObject(ing) == client.ObjectKeyFromObject(main) {
 			continue
 		}
 		mayUseHost := a.tenant.Spec.MergeIngressNamespaces || ing.Namespace == owner || consents(holders, ing.Namespace)
@@ -107,11 +117,11 @@ func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*n
 			continue
 		}
 		shares := ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != ""
-		if classes.of(ing) != nil && !ingressnginx.HasHostSettings(ing) && !shares {
+		if classes.of(ing) != nil && !ingressnginx.AffectsNeighbors(ing) && !shares {
 			continue
 		}
 
-		hosts := slices.DeleteFunc(ingressnginx.ListedHosts(ing, ""), func(host string) bool { return host == "" })
+		hosts := ingressnginx.ListedHosts(ing, "")
 		hosts = hosts[:min(len(hosts), routespec.MaxVirtualHosts)]
 		for _, host := range hosts {
 			keys = append(keys, r.referring(ctx, hostReference(host))...)

@@ -40,6 +40,26 @@ func TestExpressionsApplyToTheWholeHost(t *testing.T) {
 	})
 }
 
+func TestAliasAppliesToTheWholeHost(t *testing.T) {
+	run(t, func(f *fixture) {
+		const alias = "store.example.com"
+		api := newIngress("api", "/api")
+		f.create(newService("web", 80), api)
+		f.start()
+
+		site := newIngress("site", "/")
+		site.Annotations[nginx+"server-alias"] = alias
+		f.create(site)
+		if hosts := f.route(api).Spec.VirtualHosts; len(hosts) != 2 || hosts[1].Hostnames[0] != alias || hosts[1].Owner != namespace {
+			f.Errorf("got the hosts %+v, want the alias too", hosts)
+		}
+		f.remove(site)
+		if hosts := f.route(api).Spec.VirtualHosts; len(hosts) != 1 {
+			f.Errorf("got the hosts %+v, want no alias", hosts)
+		}
+	})
+}
+
 func TestPathOfAnotherClassIsReported(t *testing.T) {
 	run(t, func(f *fixture) {
 		site := newIngress("site", "/")

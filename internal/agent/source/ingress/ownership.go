@@ -112,7 +112,16 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 	b.conflicts.remove(b.key)
 	b.verdicts = map[string]verdict{}
 	in.Access = ingressnginx.Access{}
-	for _, host := range slices.Concat(wanted, current) {
+	if err := b.checkHosts(ctx, in, a, slices.Concat(wanted, current)); err != nil {
+		return err
+	}
+	b.reportConflicts(wanted)
+	return nil
+}
+
+// checkHosts adds the missing verdicts for hosts to b.verdicts and in.Access.
+func (b *builder) checkHosts(ctx context.Context, in *ingressnginx.Input, a arbiter, hosts []string) error {
+	for _, host := range hosts {
 		if _, known := in.Access[host]; known {
 			continue
 		}
@@ -129,7 +138,6 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 		}
 	}
 
-	b.reportConflicts(wanted)
 	return nil
 }
 

@@ -380,6 +380,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -387,10 +395,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -466,6 +470,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -526,6 +566,19 @@ transport_socket:
       - name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
         sds_config:
           ads: {}
+      tls_params:
+        signature_algorithms:
+        - ecdsa_secp256r1_sha256
+        - rsa_pss_rsae_sha256
+        - rsa_pkcs1_sha256
+        - ecdsa_secp384r1_sha384
+        - rsa_pss_rsae_sha384
+        - rsa_pkcs1_sha384
+        - ecdsa_secp521r1_sha512
+        - rsa_pss_rsae_sha512
+        - rsa_pkcs1_sha512
+        - ed25519
+        - rsa_pkcs1_sha1
       validation_context:
         trusted_ca:
           inline_bytes: $(ca)
@@ -794,6 +847,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -801,10 +862,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -880,6 +937,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -940,6 +1033,19 @@ transport_socket:
       - name: prod/site-ocg7zh6ojbexe3pr5wwnqncopx
         sds_config:
           ads: {}
+      tls_params:
+        signature_algorithms:
+        - ecdsa_secp256r1_sha256
+        - rsa_pss_rsae_sha256
+        - rsa_pkcs1_sha256
+        - ecdsa_secp384r1_sha384
+        - rsa_pss_rsae_sha384
+        - rsa_pkcs1_sha384
+        - ecdsa_secp521r1_sha512
+        - rsa_pss_rsae_sha512
+        - rsa_pkcs1_sha512
+        - ed25519
+        - rsa_pkcs1_sha1
       validation_context:
         trust_chain_verification: ACCEPT_UNTRUSTED
         trusted_ca:
@@ -1209,6 +1315,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1216,10 +1330,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1295,6 +1405,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router

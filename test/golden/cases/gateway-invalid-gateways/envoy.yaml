@@ -333,6 +333,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -340,10 +348,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -419,6 +423,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router

@@ -44,13 +44,17 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
-        type: Prefix
-        value: /office
+        rank: 7
+        tieBreaker: /office
+        type: RegularExpression
+        value: (?i)(?:/office).*
       sourceRanges:
       - 10.0.0.0/8
       - 192.0.2.7/32
       - 2001:db8::/32
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -70,9 +74,13 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
-        type: Prefix
-        value: /invalid
+    - bufferBody: true
+      path:
+        rank: 8
+        tieBreaker: /invalid
+        type: RegularExpression
+        value: (?i)(?:/invalid).*
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -100,9 +108,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -122,9 +132,13 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
-        type: Prefix
-        value: /rewrite
+    - bufferBody: true
+      path:
+        rank: 8
+        tieBreaker: /rewrite
+        type: RegularExpression
+        value: (?i)(?:/rewrite).*
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -144,11 +158,15 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
-        type: Prefix
-        value: /two
+    - bufferBody: true
+      path:
+        rank: 4
+        tieBreaker: /two
+        type: RegularExpression
+        value: (?i)(?:/two).*
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -168,8 +186,12 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - deniedSourceRanges:
+    - bufferBody: true
+      deniedSourceRanges:
       - 10.0.0.0/8
       path:
-        type: Prefix
-        value: /sso
+        rank: 4
+        tieBreaker: /sso
+        type: RegularExpression
+        value: (?i)(?:/sso).*
+    strictTransportSecurity: max-age=31536000; includeSubDomains

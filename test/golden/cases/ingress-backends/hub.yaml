@@ -45,9 +45,11 @@ spec:
     owner: shop
     rules:
     - backend: h2c:8082
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -79,6 +81,7 @@ spec:
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -107,9 +110,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -146,13 +151,16 @@ spec:
       weight: 1
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -175,6 +183,7 @@ spec:
     - path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -201,9 +210,11 @@ spec:
     owner: shop
     rules:
     - backend: pods:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: TargetGroup

@@ -50,6 +50,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -60,6 +61,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -71,6 +73,7 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -82,6 +85,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -94,6 +98,7 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
+      bufferBody: true
       canary: true
       path:
         type: Prefix
@@ -101,6 +106,7 @@ spec:
       percent: 12
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -128,6 +134,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -138,6 +145,7 @@ spec:
         value: /search
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -165,6 +173,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -174,6 +183,7 @@ spec:
         value: /cart
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -193,13 +203,15 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - canary: true
+    - bufferBody: true
+      canary: true
       path:
         type: Prefix
         value: /admin
       percent: 50
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -227,26 +239,31 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /cart
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /search
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /admin
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains

@@ -28,31 +28,11 @@ filter_chain_matcher:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
-    matcher:
-      matcher_list:
-        matchers:
-        - on_match:
-            action:
-              name: chain
-              typed_config:
-                '@type': type.googleapis.com/google.protobuf.StringValue
-                value: close
-          predicate:
-            single_predicate:
-              input:
-                name: server-name
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
-              value_match:
-                safe_regex:
-                  google_re2: {}
-                  regex: .+
-      on_no_match:
-        action:
-          name: chain
-          typed_config:
-            '@type': type.googleapis.com/google.protobuf.StringValue
-            value: 192.0.2.1:443/_generated/HASH
+    action:
+      name: chain
+      typed_config:
+        '@type': type.googleapis.com/google.protobuf.StringValue
+        value: 192.0.2.1:443/_generated/HASH
 filter_chains:
 - name: close
 listener_filters:
@@ -444,6 +424,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -451,10 +439,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -530,6 +514,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -893,6 +913,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -900,10 +928,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -979,6 +1003,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1345,6 +1405,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1352,10 +1420,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1431,6 +1495,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1797,6 +1897,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1804,10 +1912,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1883,6 +1987,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2061,6 +2201,106 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/keywords-daddoxju3f
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      response-rewrites:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+        filter_chain:
+          filters:
+          - name: unmark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - remove: transfer-encoding
+          - name: gzip
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
+              compressor_library:
+                name: gzip
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.compression.gzip.compressor.v3.Gzip
+                  compression_level: COMPRESSION_LEVEL_2
+                  memory_level: 5
+                  window_bits: 15
+              response_direction_config:
+                common_config:
+                  content_type:
+                  - application/atom+xml
+                  - application/javascript
+                  - application/json
+                  - application/manifest+json
+                  - application/rss+xml
+                  - application/wasm
+                  - application/x-javascript
+                  - application/xhtml+xml
+                  - application/xml
+                  - font/otf
+                  - font/ttf
+                  - image/svg+xml
+                  - text/css
+                  - text/csv
+                  - text/html
+                  - text/javascript
+                  - text/plain
+                  - text/xml
+                  min_content_length: 256
+                uncompressible_response_codes:
+                - 206
+                weaken_etag_on_compress: true
+          - name: permission
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
+              failure_mode_allow: true
+              forward_rules:
+                allowed_headers:
+                  patterns:
+                  - exact: :status
+                  - exact: content-type
+                  - exact: content-encoding
+              grpc_service:
+                envoy_grpc:
+                  cluster_name: fairlead.xds
+                initial_metadata:
+                - key: fairlead-compressor
+                  value: '{"Tenant":"prod","Bytes":327680}'
+              message_timeout: 2s
+              processing_mode:
+                request_header_mode: SKIP
+                response_header_mode: SEND
+                response_trailer_mode: SEND
+          - name: mark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - append:
+                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    header:
+                      key: transfer-encoding
+                      value: gzip,br,zstd
+  - match:
       prefix: /
     name: prod/keywords-daddoxju3f
     route:
@@ -2151,6 +2391,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -2266,6 +2515,107 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/names-guhkdewhdi
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      response-rewrites:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
+        filter_chain:
+          filters:
+          - name: unmark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - remove: transfer-encoding
+          - name: br
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
+              choose_first: true
+              compressor_library:
+                name: br
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.compression.brotli.compressor.v3.Brotli
+                  input_block_bits: 16
+                  quality: 2
+                  window_bits: 16
+              response_direction_config:
+                common_config:
+                  content_type:
+                  - application/atom+xml
+                  - application/javascript
+                  - application/json
+                  - application/manifest+json
+                  - application/rss+xml
+                  - application/wasm
+                  - application/x-javascript
+                  - application/xhtml+xml
+                  - application/xml
+                  - font/otf
+                  - font/ttf
+                  - image/svg+xml
+                  - text/css
+                  - text/csv
+                  - text/html
+                  - text/javascript
+                  - text/plain
+                  - text/xml
+                  min_content_length: 256
+                uncompressible_response_codes:
+                - 206
+                weaken_etag_on_compress: true
+          - name: permission
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
+              failure_mode_allow: true
+              forward_rules:
+                allowed_headers:
+                  patterns:
+                  - exact: :status
+                  - exact: content-type
+                  - exact: content-encoding
+              grpc_service:
+                envoy_grpc:
+                  cluster_name: fairlead.xds
+                initial_metadata:
+                - key: fairlead-compressor
+                  value: '{"Tenant":"prod","Bytes":786432}'
+              message_timeout: 2s
+              processing_mode:
+                request_header_mode: SKIP
+                response_header_mode: SEND
+                response_trailer_mode: SEND
+          - name: mark
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations:
+                response_mutations:
+                - append:
+                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                    header:
+                      key: transfer-encoding
+                      value: gzip,br,zstd
+  - match:
       prefix: /
     name: prod/names-guhkdewhdi
     route:
@@ -2357,6 +2707,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:

@@ -28,31 +28,11 @@ filter_chain_matcher:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
-    matcher:
-      matcher_list:
-        matchers:
-        - on_match:
-            action:
-              name: chain
-              typed_config:
-                '@type': type.googleapis.com/google.protobuf.StringValue
-                value: close
-          predicate:
-            single_predicate:
-              input:
-                name: server-name
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
-              value_match:
-                safe_regex:
-                  google_re2: {}
-                  regex: .+
-      on_no_match:
-        action:
-          name: chain
-          typed_config:
-            '@type': type.googleapis.com/google.protobuf.StringValue
-            value: 192.0.2.1:443/_generated/HASH
+    action:
+      name: chain
+      typed_config:
+        '@type': type.googleapis.com/google.protobuf.StringValue
+        value: 192.0.2.1:443/_generated/HASH
 filter_chains:
 - name: close
 listener_filters:
@@ -444,6 +424,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -451,10 +439,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -530,6 +514,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -893,6 +913,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -900,10 +928,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -979,6 +1003,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1345,6 +1405,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1352,10 +1420,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1431,6 +1495,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1826,6 +1926,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1833,10 +1941,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1912,6 +2016,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1972,6 +2112,19 @@ transport_socket:
       - name: prod/server-cqmrxeygf6tkic7a7jij5kjcu6
         sds_config:
           ads: {}
+      tls_params:
+        signature_algorithms:
+        - ecdsa_secp256r1_sha256
+        - rsa_pss_rsae_sha256
+        - rsa_pkcs1_sha256
+        - ecdsa_secp384r1_sha384
+        - rsa_pss_rsae_sha384
+        - rsa_pkcs1_sha384
+        - ecdsa_secp521r1_sha512
+        - rsa_pss_rsae_sha512
+        - rsa_pkcs1_sha512
+        - ed25519
+        - rsa_pkcs1_sha1
       validation_context:
         max_verify_depth: 2
         trust_chain_verification: ACCEPT_UNTRUSTED
@@ -2124,6 +2277,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -2303,17 +2465,89 @@ virtual_hosts:
           reason: the client certificate is missing or not accepted
     name: prod/api-on5ebopynp
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /.well-known/acme-challenge/token
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/solver-dhx4tdotd5
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /docs
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/docs-ndzasnwqyd
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /docs
     name: prod/docs-ndzasnwqyd
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /api
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/api-on5ebopynp
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /api
     name: prod/api-on5ebopynp
@@ -2336,6 +2570,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -2509,6 +2752,30 @@ virtual_hosts:
         check_settings:
           context_extensions:
             merge-slashes: "true"
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /.well-known/acme-challenge/token
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/solver-dhx4tdotd5
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5

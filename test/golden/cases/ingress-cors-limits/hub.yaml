@@ -45,6 +45,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       cors:
         allowCredentials: true
         allowHeaders: X-Token
@@ -54,11 +55,13 @@ spec:
         - https://*.example.org:8443
         exposeHeaders: X-Total
         maxAgeSeconds: 60
+        style: Ingress
       idleTimeout: 2m0s
       maxBodyBytes: 8388608
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -86,17 +89,21 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       cors:
-        allowHeaders: Authorization, Cache-Control, Content-Type, DNT, If-Modified-Since,
-          Keep-Alive, Range, User-Agent, X-Requested-With
+        allowCredentials: true
+        allowHeaders: DNT, Keep-Alive, User-Agent, X-Requested-With, If-Modified-Since,
+          Cache-Control, Content-Type, Range, Authorization
         allowMethods: GET, PUT, POST, DELETE, PATCH, OPTIONS
         allowOrigins:
         - '*'
         maxAgeSeconds: 1728000
+        style: Ingress
       maxBodyBytes: 524288
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -124,9 +131,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -155,8 +164,10 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       idleTimeout: 30s
       maxBodyBytes: 8388608
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains

@@ -11,12 +11,6 @@ filter_chain_matcher:
   matcher_tree:
     exact_match_map:
       map:
-        shop.example.com:
-          action:
-            name: chain
-            typed_config:
-              '@type': type.googleapis.com/google.protobuf.StringValue
-              value: 192.0.2.1:443/_tls-rr7xjys5bgicskmpeszj3holaa/HASH
         tls-only.example.com:
           action:
             name: chain
@@ -28,31 +22,11 @@ filter_chain_matcher:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
-    matcher:
-      matcher_list:
-        matchers:
-        - on_match:
-            action:
-              name: chain
-              typed_config:
-                '@type': type.googleapis.com/google.protobuf.StringValue
-                value: close
-          predicate:
-            single_predicate:
-              input:
-                name: server-name
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
-              value_match:
-                safe_regex:
-                  google_re2: {}
-                  regex: .+
-      on_no_match:
-        action:
-          name: chain
-          typed_config:
-            '@type': type.googleapis.com/google.protobuf.StringValue
-            value: 192.0.2.1:443/_generated/HASH
+    action:
+      name: chain
+      typed_config:
+        '@type': type.googleapis.com/google.protobuf.StringValue
+        value: 192.0.2.1:443/_generated/HASH
 filter_chains:
 - name: close
 listener_filters:
@@ -444,6 +418,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -451,10 +433,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -530,6 +508,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -893,6 +907,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -900,10 +922,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -979,6 +997,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1345,6 +1399,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1352,10 +1414,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1431,6 +1489,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1596,6 +1690,11 @@ virtual_hosts:
   - x-fairlead-upgrade
   - x-fairlead-retry
   - x-envoy-external-address
+  response_headers_to_add:
+  - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+    header:
+      key: strict-transport-security
+      value: max-age=31536000; includeSubDomains
   routes:
   - direct_response:
       status: 400
@@ -1608,8 +1707,32 @@ virtual_hosts:
             regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
       prefix: /
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
       prefix: /
-    name: prod/shop-bnsvh5bsiz
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/others-34irvplxei
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      prefix: /
+    name: prod/others-34irvplxei
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
@@ -1639,11 +1762,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /api
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -1668,8 +1839,32 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
       prefix: /
-    name: prod/shop-bnsvh5bsiz
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/others-34irvplxei
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      prefix: /
+    name: prod/others-34irvplxei
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
@@ -1789,8 +1984,32 @@ virtual_hosts:
             regex: (?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:.]+\])(?::\d*)?
       prefix: /
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
       prefix: /
-    name: prod/shop-bnsvh5bsiz
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/others-34irvplxei
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      prefix: /
+    name: prod/others-34irvplxei
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
@@ -1815,19 +2034,65 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /api
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
-    redirect:
-      host_redirect: shop.example.com
-      response_code: PERMANENT_REDIRECT
-      scheme_redirect: https
+    route:
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
-    redirect:
-      host_redirect: shop.example.com
-      response_code: PERMANENT_REDIRECT
-      scheme_redirect: https
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1837,7 +2102,7 @@ virtual_hosts:
   metadata:
     filter_metadata:
       fairlead:
-        tls-only.example.com: prod/shop-bnsvh5bsiz
+        tls-only.example.com: prod/others-34irvplxei
   name: host
   request_headers_to_remove:
   - x-fairlead-upgrade

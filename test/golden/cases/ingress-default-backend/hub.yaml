@@ -23,6 +23,42 @@ kind: Route
 metadata:
   annotations:
     fairlead.dev/class: ""
+    fairlead.dev/origin: Ingress/shop/others
+    fairlead.dev/origin-uid: uid-shop-others
+  name: others-34irvplxei
+  namespace: prod
+spec:
+  backends:
+  - ipFamily: IPv4
+    name: web:80
+    nodePort: true
+    port: 30080
+    selector:
+      fairlead.dev/targets: nodes
+  className: default
+  loadBalancer: ingress-default
+  precedence: 2000-01-01T00:00:04Z/shop/others
+  virtualHosts:
+  - certificate: tls-rr7xjys5bgicskmpeszj3holaa
+    hostnames:
+    - tls-only.example.com
+    owner: shop
+    rules:
+    - backend: web:80
+      bufferBody: true
+      redirectToHTTPS: true
+    strictTransportSecurity: max-age=31536000; includeSubDomains
+  - owner: shop
+    rules:
+    - backend: web:80
+      bufferBody: true
+    strictTransportSecurity: max-age=31536000; includeSubDomains
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Route
+metadata:
+  annotations:
+    fairlead.dev/class: ""
     fairlead.dev/origin: Ingress/shop/shop
     fairlead.dev/origin-uid: uid-shop-shop
   name: shop-bnsvh5bsiz
@@ -45,30 +81,18 @@ spec:
   loadBalancer: ingress-default
   precedence: 2000-01-01T00:00:03Z/shop/shop
   virtualHosts:
-  - certificate: tls-rr7xjys5bgicskmpeszj3holaa
-    hostnames:
+  - hostnames:
     - shop.example.com
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
-      redirectToHTTPS: true
     - backend: web:80
-      redirectToHTTPS: true
+      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
-  - certificate: tls-rr7xjys5bgicskmpeszj3holaa
-    hostnames:
-    - tls-only.example.com
-    owner: shop
-    rules:
-    - backend: web:80
-      redirectToHTTPS: true
-    strictTransportSecurity: max-age=31536000; includeSubDomains
-  - owner: shop
-    rules:
-    - backend: web:80
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: RouteCertificate

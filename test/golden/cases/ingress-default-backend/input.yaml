@@ -1,4 +1,5 @@
-# The default backend gets the unmatched requests for the Ingress's hosts and for unlisted hosts.
+# The default backend of an Ingress with hosts gets only their unmatched requests. That of an Ingress without
+# rules gets the unlisted hosts, and those that only its spec.tls lists.
 ---
 apiVersion: v1
 kind: Service
@@ -21,10 +22,16 @@ kind: Ingress
 metadata: {name: shop, namespace: shop}
 spec:
   defaultBackend: {service: {name: web, port: {number: 80}}}
-  tls:
-  - {secretName: tls, hosts: ["tls-only.example.com"]}
   rules:
   - host: shop.example.com
     http:
       paths:
       - {path: /api, pathType: Prefix, backend: {service: {name: api, port: {number: 80}}}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: others, namespace: shop}
+spec:
+  defaultBackend: {service: {name: web, port: {number: 80}}}
+  tls:
+  - {secretName: tls, hosts: ["tls-only.example.com"]}

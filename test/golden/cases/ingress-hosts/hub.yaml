@@ -50,24 +50,30 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - aliasOf: '*'
     hostnames:
     - hostless.lb.example.com
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /status
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /status
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -102,19 +108,24 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /listed
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /listed
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -142,18 +153,22 @@ spec:
     owner: blog
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - aliasOf: blog.example.com
     hostnames:
     - shop-3h554sdytc.lb.example.com
     owner: blog
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -187,23 +202,29 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - hostnames:
     - '*.example.com'
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - aliasOf: shop.example.com
     hostnames:
     - shop.lb.example.com
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains

@@ -44,24 +44,31 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /missing
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /port
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /udp
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /external
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /bucket
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -89,6 +96,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -99,6 +107,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

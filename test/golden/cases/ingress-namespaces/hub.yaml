@@ -44,9 +44,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -74,9 +76,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /docs
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -102,9 +106,11 @@ spec:
   - owner: rival
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -132,9 +138,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -162,6 +170,8 @@ spec:
     owner: rival
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains

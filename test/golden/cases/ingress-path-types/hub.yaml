@@ -44,13 +44,16 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api/v2
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -90,19 +93,25 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
+        redirectToSlash: true
         type: Exact
         value: /cart/
     - backend: api:http
+      bufferBody: true
       path:
+        redirectToSlash: true
         type: Prefix
-        value: /api
+        value: /api/
     - backend: web:80
+      bufferBody: true
       path:
-        stringPrefix: true
         type: Prefix
         value: /static
+    strictTransportSecurity: max-age=31536000; includeSubDomains

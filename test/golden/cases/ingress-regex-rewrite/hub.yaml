@@ -50,22 +50,32 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
         rank: 12
+        tieBreaker: /v[12]/items
         type: RegularExpression
         value: (?i)(?:/v[12]/items).*
     - backend: web:80
+      bufferBody: true
       path:
-        type: Prefix
-        value: /v1/items/new
+        rank: 13
+        tieBreaker: /v1/items/new
+        type: RegularExpression
+        value: (?i)(?:/v1/items/new).*
     - backend: web:80
+      bufferBody: true
       path:
-        type: Exact
-        value: /a.b
+        rank: 4
+        tieBreaker: /a.b
+        type: RegularExpression
+        value: (?i)(?:/a.b).*
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -99,16 +109,22 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         rank: 13
+        tieBreaker: /api(/|$)(.*)
         type: RegularExpression
         value: (?i)(?:/api(/|$)(.*)).*
       rewritePath: /$2
     - backend: web:80
+      bufferBody: true
       path:
-        type: Prefix
-        value: /plain
+        rank: 6
+        tieBreaker: /plain
+        type: RegularExpression
+        value: (?i)(?:/plain).*
       rewritePath: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -136,6 +152,8 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains

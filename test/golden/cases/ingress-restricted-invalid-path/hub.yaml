@@ -44,16 +44,21 @@ spec:
     owner: shop
     rules:
     - denyHost: true
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - hostnames:
     - blog.example.com
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
-        type: Prefix
-        value: /admin
+        rank: 6
+        tieBreaker: /admin
+        type: RegularExpression
+        value: (?i)(?:/admin).*
       sourceRanges:
       - 10.0.0.0/8
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -74,6 +79,7 @@ spec:
     owner: shop
     rules:
     - denyHost: true
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -101,22 +107,28 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - hostnames:
     - sso.example.com
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains
   - hostnames:
     - blog.example.com
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
+    strictTransportSecurity: max-age=31536000; includeSubDomains

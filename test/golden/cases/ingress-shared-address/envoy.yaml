@@ -418,6 +418,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -425,10 +433,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -504,6 +508,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - disabled: true
         name: reconnect
         typed_config:
@@ -874,6 +914,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -881,10 +929,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -960,6 +1004,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1125,6 +1205,11 @@ virtual_hosts:
   - x-fairlead-upgrade
   - x-fairlead-retry
   - x-envoy-external-address
+  response_headers_to_add:
+  - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+    header:
+      key: strict-transport-security
+      value: max-age=31536000; includeSubDomains
   routes:
   - match:
       prefix: //
@@ -1139,11 +1224,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /api
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
@@ -1162,6 +1295,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -1300,11 +1442,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /api
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz

@@ -65,22 +65,6 @@ filter_chain_matcher:
                 safe_regex:
                   google_re2: {}
                   regex: '[^.]+\.example\.com'
-        - on_match:
-            action:
-              name: chain
-              typed_config:
-                '@type': type.googleapis.com/google.protobuf.StringValue
-                value: close
-          predicate:
-            single_predicate:
-              input:
-                name: server-name
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
-              value_match:
-                safe_regex:
-                  google_re2: {}
-                  regex: .+
       on_no_match:
         action:
           name: chain
@@ -478,6 +462,14 @@ filter_chains:
             timeout: 5s
           transport_api_version: V3
       - disabled: true
+        name: refusal-pages
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: cors
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -485,10 +477,6 @@ filter_chains:
         name: rule-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-      - disabled: true
-        name: cors
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
         name: client-limits
         typed_config:
@@ -564,6 +552,42 @@ filter_chains:
         name: error-pages
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+      - disabled: true
+        name: hold-body
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          encode_raw_headers: true
+          failure_mode_allow: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: none
+          transport_api_version: V3
+          with_request_body:
+            allow_partial_message: true
+            max_request_bytes: 2097153
+            pack_as_bytes: true
+      - disabled: true
+        name: body-length
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+          mutations:
+            request_mutations:
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: x-envoy-body-length
+                  value: '%REQUEST_DURATION%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS
+                header:
+                  key: x-envoy-body-length
+                  value: '%BYTES_RECEIVED%'
+            - append:
+                append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                header:
+                  key: content-length
+                  value: '%REQ(x-envoy-body-length)%'
+            - remove: x-envoy-body-length
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -927,6 +951,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -934,10 +966,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1013,6 +1041,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1379,6 +1443,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1386,10 +1458,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1465,6 +1533,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1831,6 +1935,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1838,10 +1950,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -1917,6 +2025,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2283,6 +2427,14 @@ filters:
           timeout: 5s
         transport_api_version: V3
     - disabled: true
+      name: refusal-pages
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: cors
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -2290,10 +2442,6 @@ filters:
       name: rule-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
-    - disabled: true
-      name: cors
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
       name: client-limits
       typed_config:
@@ -2369,6 +2517,42 @@ filters:
       name: error-pages
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
+    - disabled: true
+      name: hold-body
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        encode_raw_headers: true
+        failure_mode_allow: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: none
+        transport_api_version: V3
+        with_request_body:
+          allow_partial_message: true
+          max_request_bytes: 2097153
+          pack_as_bytes: true
+    - disabled: true
+      name: body-length
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+        mutations:
+          request_mutations:
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: x-envoy-body-length
+                value: '%REQUEST_DURATION%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS
+              header:
+                key: x-envoy-body-length
+                value: '%BYTES_RECEIVED%'
+          - append:
+              append_action: OVERWRITE_IF_EXISTS_OR_ADD
+              header:
+                key: content-length
+                value: '%REQ(x-envoy-body-length)%'
+          - remove: x-envoy-body-length
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2583,6 +2767,34 @@ virtual_hosts:
         string_match:
           safe_regex:
             regex: '[\w-]+(?:\.[\w:-]+){2}'
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /preview
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/wildcard-lhzwxorurj
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\w-]+(?:\.[\w:-]+){2}'
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
@@ -2620,6 +2832,30 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
@@ -2650,11 +2886,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /preview
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/wildcard-lhzwxorurj
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
@@ -2672,6 +2956,11 @@ virtual_hosts:
   - x-fairlead-upgrade
   - x-fairlead-retry
   - x-envoy-external-address
+  response_headers_to_add:
+  - append_action: OVERWRITE_IF_EXISTS_OR_ADD
+    header:
+      key: strict-transport-security
+      value: max-age=31536000; includeSubDomains
   routes:
   - match:
       prefix: //
@@ -2685,11 +2974,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/forced-redirect-6r6qacuhpi
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/forced-redirect-6r6qacuhpi
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /preview
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/wildcard-lhzwxorurj
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
@@ -2725,11 +3062,59 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/no-redirect-zegmpzgvuv
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /preview
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/wildcard-lhzwxorurj
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
@@ -2773,17 +3158,89 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /.well-known/acme-challenge/token
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /preview
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/wildcard-lhzwxorurj
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
@@ -2802,6 +3259,15 @@ virtual_hosts:
   - x-fairlead-retry
   - x-envoy-external-address
   routes:
+  - direct_response:
+      status: 404
+    match:
+      headers:
+      - name: :authority
+        string_match:
+          safe_regex:
+            regex: '[\d.:]+|\[.*'
+      prefix: /
   - direct_response:
       status: 421
     match:
@@ -3099,6 +3565,30 @@ virtual_hosts:
           context_extensions:
             merge-slashes: "true"
   - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      prefix: /
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/no-redirect-zegmpzgvuv
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
     route:
@@ -3142,6 +3632,30 @@ virtual_hosts:
         check_settings:
           context_extensions:
             merge-slashes: "true"
+  - match:
+      headers:
+      - name: :method
+        string_match:
+          prefix: P
+      - name: content-length
+        present_match: false
+      path_separated_prefix: /.well-known/acme-challenge/token
+    metadata:
+      filter_metadata:
+        fairlead:
+          reason: buffered
+    name: prod/shop-bnsvh5bsiz
+    request_body_buffer_limit: "2621440"
+    route:
+      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      timeout: 0s
+    typed_per_filter_config:
+      body-length:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+      hold-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz

@@ -44,10 +44,12 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
       redirectToHTTPS: true
+    strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Route
@@ -76,6 +78,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -108,11 +111,13 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
       redirectToHTTPS: true
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /.well-known/acme-challenge/token
@@ -124,6 +129,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -135,6 +141,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -168,6 +175,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /preview

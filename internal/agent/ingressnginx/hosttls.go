@@ -10,53 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/model/lb"
 	networkingv1 "k8s.io/api/networking/v1"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
-
-// HostSettings holds the hosts of an Ingress for which its neighbors enable something.
-type HostSettings struct {
-	tls, regex sets.Set[string]
-	// withSecret is the part of tls for which a neighbor names a Secret.
-	withSecret sets.Set[string]
-	// clientAuth holds the settings of the neighbors that ask for client certificates.
-	clientAuth map[string][]clientAuthSettings
-}
-
-// NewHostSettings returns the settings of hosts without neighbors.
-func NewHostSettings() HostSettings {
-	return HostSettings{
-		tls:        sets.New[string](),
-		regex:      sets.New[string](),
-		withSecret: sets.New[string](),
-		clientAuth: map[string][]clientAuthSettings{},
-	}
-}
-
-// Add records what neighbor enables for host.
-func (s HostSettings) Add(neighbor *networkingv1.Ingress, host string) {
-	if enablesRegex(neighbor) {
-		s.regex.Insert(host)
-	}
-	if auth := clientAuthOf(neighbor); auth.enabled {
-		s.clientAuth[host] = append(s.clientAuth[host], auth)
-	}
-	for _, tls := range tlsEntries(neighbor, host) {
-		s.tls.Insert(host)
-		if tls.SecretName != "" {
-			s.withSecret.Insert(host)
-		}
-	}
-}
-
-// HasHostSettings reports whether ing enables something for the other Ingresses of its hosts.
-func HasHostSettings(ing *networkingv1.Ingress) bool {
-	return len(ing.Spec.TLS) > 0 || enablesRegex(ing) || clientAuthOf(ing).enabled
-}
-
-// enablesRegex is a cheap equivalent of settings.regex.
-func enablesRegex(ing *networkingv1.Ingress) bool {
-	return annotationIsTrue(ing, "use-regex") || annotationValue(ing, "rewrite-target") != ""
-}
 
 // tlsEntries returns the entries of spec.tls that apply to a host of the rules of ing.
 func tlsEntries(ing *networkingv1.Ingress, host string) []networkingv1.IngressTLS {
@@ -73,7 +27,7 @@ func tlsEntries(ing *networkingv1.Ingress, host string) []networkingv1.IngressTL
 
 // usesTLS reports whether a host is meant to be served over HTTPS, even if it has no certificate yet.
 func (in Input) usesTLS(host string) bool {
-	if in.Neighbors.tls.Has(host) || certificateFor(in, host) != "" {
+	if in.Hosts[host].tls || certificateFor(in, host) != "" {
 		return true
 	}
 	if host == "" {
@@ -89,7 +43,7 @@ func (in Input) usesTLS(host string) bool {
 // LacksCertificate reports whether host depends on the default certificate. A neighbor reports the
 // problems of its own Secret.
 func (in Input) LacksCertificate(host string) bool {
-	return certificateFor(in, host) == "" && !in.Neighbors.withSecret.Has(host)
+	return certificateFor(in, host) == "" && !in.Hosts[host].withSecret
 }
 
 // expectsDefaultCertificate reports whether spec.tls has host, but names no Secret for it. The agent cannot
@@ -122,11 +76,8 @@ func hstsHeader(value string) (header string, valid bool) {
 	return value, hstsPattern.MatchString(value)
 }
 
-// hsts returns the Strict-Transport-Security header for a host, or "".
-func (t *translation) hsts(in Input, host string) string {
-	if !in.usesTLS(host) && in.Class.DefaultCertificate == nil {
-		return ""
-	}
+// hsts returns the Strict-Transport-Security header for the HTTPS responses of the hosts, or "".
+func (t *translation) hsts(in Input) string {
 	if header, valid := hstsHeader(in.Main.Annotations[v1alpha1.AnnotationHSTS]); valid {
 		return header
 	}

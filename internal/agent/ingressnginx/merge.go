@@ -1,0 +1,205 @@
+package ingressnginx
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// ingress-nginx merges all Ingresses of a host into one nginx server. Several annotations belong to that server,
+// so they also change the paths of the other Ingresses. Fairlead keeps one Route for each Ingress, which lets an
+// invalid Ingress fail alone. MergeHosts therefore decides what is common to a host, and the translation of each
+// Ingress applies the result to its own paths. Ranks then give the rules of all Routes the order of nginx.
+
+// Hosts holds the merged settings of the hosts of one Ingress, by name. "" stands for the unlisted hosts.
+type Hosts map[string]mergedHost
+
+// mergedHost holds the settings of a host that depend on all of its Ingresses.
+type mergedHost struct {
+	// regex is true if all paths of the host are regular expressions, whatever their pathType.
+	regex bool
+
+	// exactPaths holds the paths that have the pathType Exact in any Ingress.
+	exactPaths sets.Set[string]
+
+	// The remaining fields hold only what the neighbors add. The translation knows the Ingress's own settings.
+
+	// tls is true if a neighbor has the host in spec.tls, and withSecret if it also names a Secret.
+	tls, withSecret bool
+
+	// clientAuth holds the settings of the neighbors that ask for client certificates.
+	clientAuth []clientAuthSettings
+
+	// aliases holds further names under which the host is served.
+	aliases []string
+
+	// headers holds the header changes in server snippets, from the oldest Ingress to the newest.
+	headers []serverHeaders
+}
+
+// member is an Ingress with the parts that it contributes to its hosts. It is parsed once for all of them.
+type member struct {
+	*networkingv1.Ingress
+	paths      map[string][]entry
+	aliases    map[string][]string
+	clientAuth clientAuthSettings
+	headers    serverHeaders
+}
+
+func newMember(ing *networkingv1.Ingress) *member {
+	m := &member{Ingress: ing, paths: map[string][]entry{}, aliases: map[string][]string{}}
+	for _, e := range entries(ing) {
+		if !e.isDefaultBackend() {
+			m.paths[e.host] = append(m.paths[e.host], e)
+		}
+	}
+	for _, plan := range annotatedHosts(ing) {
+		if plan.aliasOf != "" {
+			m.aliases[plan.aliasOf] = append(m.aliases[plan.aliasOf], plan.name)
+		}
+	}
+	return m
+}
+
+// MergeHosts returns the settings of the hosts of main. neighbors holds the other Ingresses of each host, in any
+// order and without canaries. All Ingresses already have the defaults of their class.
+func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1.Ingress) Hosts {
+	own := newMember(main)
+	parsed := map[types.NamespacedName]*member{}
+	hosts := Hosts{}
+	taken := sets.New(ListedHosts(main, "")...)
+	inheritedAliases := 0
+
+	for _, name := range append(RuleHosts(main), "") {
+		var others []*member
+		for _, ing := range slices.SortedFunc(slices.Values(neighbors[name]), compareAge) {
+			key := types.NamespacedName{Namespace: ing.Namespace, Name: ing.Name}
+			if parsed[key] == nil {
+				parsed[key] = newMember(ing)
+				parsed[key].clientAuth = clientAuthOf(ing)
+				parsed[key].headers = inheritableHeaders(ing, main)
+			}
+			others = append(others, parsed[key])
+		}
+
+		host := mergeHost(name, own, others)
+		for _, other := range others {
+			for _, alias := range other.aliases[name] {
+				if !taken.Has(alias) && inheritedAliases < maxItems {
+					taken.Insert(alias)
+					host.aliases = append(host.aliases, alias)
+					inheritedAliases++
+				}
+			}
+		}
+		hosts[name] = host
+
+		for _, alias := range slices.Concat(own.aliases[name], host.aliases) {
+			var aliased mergedHost
+			aliased.addTLS(alias, others)
+			hosts[alias] = aliased
+		}
+	}
+	return hosts
+}
+
+// mergeHost returns the settings of one host, without its aliases.
+func mergeHost(name string, own *member, neighbors []*member) mergedHost {
+	host := mergedHost{exactPaths: sets.New[string]()}
+	for _, m := range append([]*member{own}, neighbors...) {
+		for _, e := range m.paths[name] {
+			host.regex = host.regex || needsRegex(m.Ingress, e.path)
+			if e.pathType == networkingv1.PathTypeExact {
+				host.exactPaths.Insert(e.path)
+			}
+		}
+	}
+	if name == "" {
+		return host
+	}
+
+	host.addTLS(name, neighbors)
+	for _, m := range neighbors {
+		if m.clientAuth.enabled {
+			host.clientAuth = append(host.clientAuth, m.clientAuth)
+		}
+		if !m.headers.isEmpty() && len(host.headers) < maxInheritedSnippets {
+			host.headers = append(host.headers, m.headers)
+		}
+	}
+	return host
+}
+
+func (h *mergedHost) addTLS(name string, neighbors []*member) {
+	for _, m := range neighbors {
+		for _, tls := range tlsEntries(m.Ingress, name) {
+			h.tls = true
+			h.withSecret = h.withSecret || tls.SecretName != ""
+		}
+	}
+}
+
+// needsRegex reports whether a path of ing turns all paths of its host into regular expressions.
+func needsRegex(ing *networkingv1.Ingress, path string) bool {
+	target := annotationValue(ing, "rewrite-target")
+	return annotationIsTrue(ing, "use-regex") || (target != "" && target != path)
+}
+
+// enablesRegex is a cheap equivalent of settings.regex.
+func enablesRegex(ing *networkingv1.Ingress) bool {
+	return annotationIsTrue(ing, "use-regex") || annotationValue(ing, "rewrite-target") != ""
+}
+
+func compareAge(a, b *networkingv1.Ingress) int {
+	return cmp.Or(
+		a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+		cmp.Compare(a.Namespace, b.Namespace),
+		cmp.Compare(a.Name, b.Name),
+	)
+}
+
+// AffectsNeighbors reports whether a change of ing can change the rules of the other Ingresses of its hosts.
+// It is false for most Ingresses, so that adding one to a large host does not reconcile the others.
+func AffectsNeighbors(ing *networkingv1.Ingress) bool {
+	isExact := func(e entry) bool { return e.pathType == networkingv1.PathTypeExact }
+	return len(ing.Spec.TLS) > 0 || enablesRegex(ing) || clientAuthOf(ing).enabled ||
+		annotationValue(ing, "server-alias") != "" || annotationValue(ing, "server-snippet") != "" ||
+		slices.ContainsFunc(entries(ing), isExact)
+}
+
+// InheritedAliases returns the names under which neighbors also serve the hosts, in alphabetical order.
+func (h Hosts) InheritedAliases() []string {
+	var names []string
+	for _, host := range h {
+		names = append(names, host.aliases...)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// verifiesClients reports whether a neighbor asks for client certificates on any host.
+func (h Hosts) verifiesClients() bool {
+	for _, host := range h {
+		if len(host.clientAuth) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// withoutGrowth returns a copy of h without the settings of neighbors that enlarge the Route of main.
+func (h Hosts) withoutGrowth(main *networkingv1.Ingress) Hosts {
+	alone := MergeHosts(main, nil)
+	reduced := maps.Clone(h)
+	for name, host := range reduced {
+		host.regex = alone[name].regex
+		host.aliases = nil
+		host.headers = nil
+		reduced[name] = host
+	}
+	return reduced
+}

@@ -1,0 +1,115 @@
+package ingressnginx
+
+import (
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/agent/jsonsize"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/utils/ptr"
+)
+
+// A server snippet belongs to the host. Its answers reach the other Ingresses through their ranks, but its header
+// changes must be copied into their rules.
+
+// maxInheritedSnippets bounds the work for a host. ingress-nginx uses only the first snippet.
+const maxInheritedSnippets = 8
+
+// serverHeaders holds the header changes of a server snippet. Both fields can be nil.
+type serverHeaders struct{ request, response *v1alpha1.HeaderChanges }
+
+func (h serverHeaders) isEmpty() bool { return h.request == nil && h.response == nil }
+
+// encodedSize estimates what h adds to each rule.
+func (h serverHeaders) encodedSize() int {
+	rule := v1alpha1.RouteRule{RequestHeaders: h.request, ResponseHeaders: h.response}
+	return jsonsize.Estimate(rule, routespec.MaxRulesBytes)
+}
+
+// inheritableHeaders returns the header changes in the server snippet of neighbor that apply to main.
+func inheritableHeaders(neighbor, main *networkingv1.Ingress) serverHeaders {
+	const name = "server-snippet"
+	text := annotationValue(neighbor, name)
+	if text == annotationValue(main, name) || text == annotationValue(main, name+classSnippetSuffix) {
+		return serverHeaders{} // main already has it, usually as a default of the class.
+	}
+
+	// The translation of neighbor reports the errors.
+	directives, _ := parseDirectives(text)
+	s := &snippetParser{parser: newParser(nil, "")}
+	for _, d := range directives {
+		if !d.hasBlock && d.name != "proxy_set_header" {
+			_ = s.headerDirective(d)
+		}
+	}
+
+	headers := serverHeaders{request: s.rule.RequestHeaders, response: s.rule.ResponseHeaders}
+	if headers.request != nil && neighbor.Namespace != main.Namespace {
+		// Backends trust request headers, so another namespace can remove them, but cannot choose their values.
+		headers.request = &v1alpha1.HeaderChanges{Remove: replacedNames(headers.request)}
+	}
+	return headers
+}
+
+// inheritHeaders adds the header changes of the neighbors' server snippets to rules, which it modifies.
+func (t *translation) inheritHeaders(host mergedHost, rules []v1alpha1.RouteRule) {
+	for _, inherited := range host.headers {
+		for i := range rules {
+			rule := &rules[i]
+			if rule.Backend == "" && rule.Response == nil && rule.Redirect == nil {
+				continue
+			}
+
+			merged := settings{rule: *rule}
+			err := merged.inherit(&merged.rule.ResponseHeaders, inherited.response, nil)
+			if err == nil && rule.Backend != "" {
+				err = merged.inherit(&merged.rule.RequestHeaders, inherited.request, identityHeaders(*rule))
+			}
+			if err != nil {
+				t.problems.Add(feedback.ReasonSettingIgnored, "The header changes in the server-snippet of another Ingress with the "+
+					"same host do not apply to this one, because their combination %v", err)
+				continue
+			}
+			*rule = merged.rule
+		}
+	}
+}
+
+// inherit adds the changes in outer to a field of s.rule. The rule's own changes win, and so do the headers in kept.
+func (s *settings) inherit(field **v1alpha1.HeaderChanges, outer *v1alpha1.HeaderChanges, kept []string) error {
+	if outer == nil {
+		return nil
+	}
+
+	kept = slices.Concat(kept, replacedNames(*field))
+	isKept := func(name string) bool { return hasName(kept, name) }
+	hasKeptName := func(h v1alpha1.Header) bool { return isKept(h.Name) }
+
+	return s.editHeaders(field, func(changes *v1alpha1.HeaderChanges) {
+		changes.Remove = append(changes.Remove, slices.DeleteFunc(slices.Clone(outer.Remove), isKept)...)
+		changes.Set = append(changes.Set, slices.DeleteFunc(slices.Clone(outer.Set), hasKeptName)...)
+		for _, header := range outer.Add {
+			if !hasKeptName(header) && !slices.Contains(changes.Add, header) {
+				changes.Add = append(changes.Add, header)
+			}
+		}
+	})
+}
+
+// replacedNames returns the headers that changes sets or removes, in lower case. changes may be nil.
+func replacedNames(changes *v1alpha1.HeaderChanges) []string {
+	all := ptr.Deref(changes, v1alpha1.HeaderChanges{})
+	names := slices.Clone(all.Remove)
+	for _, header := range all.Set {
+		names = append(names, strings.ToLower(header.Name))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func hasName(headers []string, name string) bool {
+	return slices.ContainsFunc(headers, func(other string) bool { return strings.EqualFold(other, name) })
+}

@@ -1,0 +1,223 @@
+//go:build e2e
+
+package recorded
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+// exceptions recognizes the mismatches that each row of the table describes.
+var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
+	ingressnginx.DifferenceCORSDetails: func(m mismatch) bool {
+		if !m.has("enable-cors", "true") {
+			return false
+		}
+		if m.Method == http.MethodOptions && m.want.Status == http.StatusNoContent {
+			isPreflight := m.Headers["Access-Control-Request-Method"] != ""
+			return m.field == fieldOutcome && (m.got.Status == http.StatusOK || !isPreflight)
+		}
+		onlyForPreflights := m.is(partyClient, "access-control-allow-methods", "access-control-allow-headers", "access-control-max-age")
+		return (onlyForPreflights && m.gotValue == "") || (m.is(partyClient, "vary") && m.wantValue == "")
+	},
+	ingressnginx.DifferenceAuthenticatorHeaders: func(m mismatch) bool {
+		hasPort := m.field == "host" && strings.HasPrefix(m.gotValue, m.wantValue+":")
+		return m.party == roleAuth && (hasPort || m.field == "x-sent-from" || m.isProxyHeader())
+	},
+	ingressnginx.DifferenceAnswerHeaders: func(m mismatch) bool {
+		isOwnAnswer := m.got.Service == "" || m.got.Service == roleErrors
+		needsChallenge := m.field == "www-authenticate" && m.got.Status == http.StatusUnauthorized && m.got.Service == ""
+		losesOrigin := m.field == "access-control-allow-origin" && m.gotValue == ""
+		return m.party == partyClient && isOwnAnswer && m.isHeader() && m.field != "location" && !needsChallenge && !losesOrigin
+	},
+	ingressnginx.DifferenceOriginalForwardedHost: func(m mismatch) bool {
+		return m.field == "x-original-forwarded-host" && m.gotValue == ""
+	},
+	ingressnginx.DifferenceLocationSpelling: func(m mismatch) bool {
+		return m.is(partyClient, "location") && m.destination(m.wantValue) == m.destination(m.gotValue)
+	},
+	ingressnginx.DifferenceUnmatchedPaths: func(m mismatch) bool {
+		return m.got.outcome() == "404" && m.want.application() == "" && m.want.Status != http.StatusOK && !m.matchesAnyPath()
+	},
+	ingressnginx.DifferenceErrorPageRequest: func(m mismatch) bool {
+		isOther := m.field == fieldMethod || m.field == fieldBody || m.field == "authorization" || m.field == "x-request-id"
+		return m.party == roleErrors && (isOther || m.isProxyHeader())
+	},
+	ingressnginx.DifferenceRefusalOrder: func(m mismatch) bool {
+		isEarly := m.want.Status == http.StatusPermanentRedirect || m.want.Status == http.StatusRequestEntityTooLarge
+		isRefused := m.got.Status == m.want.Status || m.got.Status == http.StatusForbidden || m.got.Status == http.StatusUnauthorized ||
+			m.got.Status == http.StatusPermanentRedirect || (m.got.Status == http.StatusFound && m.has("auth-signin", ""))
+		return m.is(partyClient, fieldOutcome, fieldServices) && isEarly && isRefused && m.got.application() == ""
+	},
+	ingressnginx.DifferenceServerAddHeader: func(m mismatch) bool {
+		return m.party == partyClient && m.wantValue == "" && m.has("server-snippet", "add_header "+m.field)
+	},
+	ingressnginx.DifferenceJoinedHeaders: func(m mismatch) bool {
+		return m.field != "set-cookie" && strings.ReplaceAll(m.wantValue, "\n", ",") == m.gotValue
+	},
+	ingressnginx.DifferenceCookieDomain: func(m mismatch) bool {
+		withoutDot := strings.ReplaceAll(m.wantValue, "domain=.", "domain=")
+		return m.is(partyClient, "set-cookie") && withoutDot != m.wantValue && withMaxAge(withoutDot) == m.gotValue
+	},
+	ingressnginx.DifferenceCookieLifetime: func(m mismatch) bool {
+		return m.is(partyClient, "set-cookie") && withMaxAge(m.wantValue) == m.gotValue
+	},
+	ingressnginx.DifferenceFraming: func(m mismatch) bool {
+		if m.field != fieldBody || m.party == partyClient {
+			return false
+		}
+		return (m.wantValue == "none 0" && m.gotValue == "length 0") || (m.streams() && m.gotValue == "chunked "+strconv.Itoa(m.Body))
+	},
+	ingressnginx.DifferenceNormalizedPaths: func(m mismatch) bool {
+		return !strings.Contains(m.URI, "//") && m.hasNormalizedPath()
+	},
+	ingressnginx.DifferenceRepeatedSlashes: func(m mismatch) bool {
+		return strings.Contains(m.URI, "//") && m.hasNormalizedPath()
+	},
+
+	// The check must name the remaining rows.
+	ingressnginx.DifferenceSpellings: func(m mismatch) bool {
+		isUnusual := strings.ToLower(m.path()) != m.path() || strings.HasSuffix(m.path(), "/") || strings.ContainsAny(m.path(), "%;")
+		return m.got.Status == http.StatusForbidden && m.got.application() == "" && isUnusual
+	},
+	ingressnginx.DifferenceSlashRedirect: func(m mismatch) bool {
+		return m.got.Status == http.StatusTemporaryRedirect && strings.Contains(m.path(), "//")
+	},
+	ingressnginx.DifferenceRewrittenEscapes: func(m mismatch) bool {
+		return m.field == fieldURI && strings.ReplaceAll(m.gotValue, "%2F", "/") == m.wantValue
+	},
+	ingressnginx.DifferenceRestrictedRedirect: func(m mismatch) bool {
+		return m.want.Status/100 == 3 && len(m.want.Seen) == 0 && m.got.application() == ""
+	},
+	ingressnginx.DifferenceUploadErrorPage: func(m mismatch) bool {
+		return m.Body > 0 && m.want.Service == roleErrors && m.got.Service == ""
+	},
+	ingressnginx.DifferenceCustomErrorsWithoutService: func(m mismatch) bool {
+		return m.want.outcome() == "404" && m.got.Status >= http.StatusBadRequest
+	},
+	ingressnginx.DifferenceCanaryErrorPage: func(m mismatch) bool {
+		return m.want.Service == "canary" && m.got.Service == roleErrors
+	},
+	ingressnginx.DifferenceUnusedForwardedPrefix: func(m mismatch) bool {
+		return m.is(partyBackend, "x-forwarded-prefix") && m.gotValue == ""
+	},
+	ingressnginx.DifferenceCookiePath: func(m mismatch) bool { return m.field == "set-cookie" || m.field == "cookie" },
+}
+
+// explain returns the row that excuses m, or the zero value. It prefers a harmless one.
+func explain(m mismatch, named sets.Set[ingressnginx.DifferenceID]) (found ingressnginx.Difference) {
+	for _, id := range slices.Sorted(maps.Keys(exceptions)) {
+		row := ingressnginx.LookUpDifference(id)
+		switch {
+		case !exceptions[id](m):
+		case row.Impact == ingressnginx.ImpactHarmless:
+			return row
+		case named.Has(id):
+			found = row
+		}
+	}
+	return found
+}
+
+func (m mismatch) is(party string, fields ...string) bool {
+	return m.party == party && slices.Contains(fields, m.field)
+}
+
+func (m mismatch) isHeader() bool { return !strings.HasPrefix(m.field, ":") }
+
+var proxyHeader = regexp.MustCompile(`^x-(forwarded-(host|port|proto|scheme)|original-forwarded-for|real-ip|scheme)$`)
+
+// isProxyHeader reports whether Fairlead has set one of the headers that describe the client's request.
+func (m mismatch) isProxyHeader() bool {
+	return m.gotValue != "" && (proxyHeader.MatchString(m.field) || (m.field == "x-original-uri" && m.wantValue == ""))
+}
+
+// hasNormalizedPath reports whether a backend got the path without dot segments, repeated slashes and needless escapes.
+func (m mismatch) hasNormalizedPath() bool {
+	unescaped, err := url.PathUnescape(m.path())
+	if err != nil || m.party == partyClient || strings.Contains(m.path(), "%2F") {
+		return false
+	}
+	return strings.Replace(m.wantValue, m.path(), path.Clean(unescaped), 1) == m.gotValue
+}
+
+func (x exchange) path() string {
+	requested, _, _ := strings.Cut(x.URI, "?")
+	return requested
+}
+
+// destination returns the URL for a Location header, without a standard port and a final slash.
+func (x exchange) destination(location string) string {
+	if strings.HasPrefix(location, "/") {
+		location = x.Scheme + "://" + x.Host + location
+	}
+	target, err := url.Parse(location)
+	if err != nil {
+		return location
+	}
+
+	target.Host = strings.TrimSuffix(strings.TrimSuffix(target.Host, ":80"), ":443")
+	target.Path = path.Clean("/" + target.Path)
+	return strings.Replace(target.String(), "/?", "?", 1)
+}
+
+// has reports whether the value of an annotation contains text in any Ingress of the case, apart from letter case.
+func (x exchange) has(annotation, text string) bool {
+	return slices.ContainsFunc(x.ingresses, func(ing *networkingv1.Ingress) bool {
+		value, found := ing.Annotations[ingressnginx.Prefix+annotation]
+		return found && strings.Contains(strings.ToLower(value), text)
+	})
+}
+
+// streams reports whether the request has a body that the Ingress may have asked not to buffer.
+func (x exchange) streams() bool { return x.Chunked && x.has("proxy-request-buffering", "off") }
+
+// matchesAnyPath reports whether the request is certainly for a path of an Ingress, or is redirected to one.
+func (x exchange) matchesAnyPath() bool {
+	for _, ing := range x.ingresses {
+		for _, rule := range ing.Spec.Rules {
+			for _, p := range rule.HTTP.Paths {
+				pattern := "^" + p.Path + "(/|$)"
+				if *p.PathType == networkingv1.PathTypeExact {
+					pattern = "^" + p.Path + "$"
+				} else if strings.HasSuffix(p.Path, "/") {
+					pattern = "^" + p.Path
+				}
+				if regexp.MustCompile(pattern).MatchString(x.path()) {
+					return true
+				}
+			}
+		}
+	}
+	addsSlash := strings.HasSuffix(x.want.Headers["location"], x.Host+x.path()+"/")
+	return addsSlash || (x.path() == "/" && x.has("app-root", ""))
+}
+
+var expiry = regexp.MustCompile(`^expires=(\d+)h$`)
+
+// withMaxAge replaces the attribute Expires of normalized cookies with the equivalent Max-Age.
+func withMaxAge(header string) string {
+	cookies := strings.Split(header, "\n")
+	for i, cookie := range cookies {
+		parts := strings.Split(cookie, "; ")
+		for j, attribute := range parts {
+			if match := expiry.FindStringSubmatch(attribute); match != nil {
+				hours, _ := strconv.Atoi(match[1])
+				parts[j] = "max-age=" + strconv.Itoa(hours*3600)
+			}
+		}
+		slices.Sort(parts[1:])
+		cookies[i] = strings.Join(slices.Compact(parts), "; ")
+	}
+	return strings.Join(cookies, "\n")
+}
