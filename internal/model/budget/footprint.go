@@ -354,13 +354,13 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 	return rules, denials
 }
 
-// extraRoutes returns the cost of the routes for buffered bodies, CORS and final slashes. route is the cost of the
+// extraRoutes returns the cost of buffering bodies, and of the routes for CORS and final slashes. route is the cost of the
 // rule's main route.
 func extraRoutes(rule *lb.Rule, route cost) (extra cost) {
 	variant := route.plus(cost{itemBytes, conditionTime}.times(2))
 	forwards := len(rule.Destinations()) > 0
 	if rule.BufferBody && forwards {
-		extra = extra.plus(variant)
+		extra = extra.plus(cost{itemBytes, conditionTime})
 	}
 	if rule.RedirectToSlash {
 		extra = extra.plus(cost{ruleBytes + 2*textBytes(rule.Path), ruleTime})

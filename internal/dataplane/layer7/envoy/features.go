@@ -49,6 +49,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: lb.FeatureRetries, apply: applyRetry},
 	{implements: lb.FeatureTimeout | lb.FeatureIdleTimeout, apply: applyTimeouts},
 	{implements: lb.FeatureErrorPages, apply: applyErrorPages, filter: &errorPagesFilter},
+	{apply: applyBufferBody, filter: &bufferBodyFilter},
 }
 
 // Features implements layer7.Server.
@@ -88,7 +89,6 @@ func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
 			filters = append(filters, f.filter)
 		}
 	}
-	filters = append(filters, &holdBodyFilter, &bodyLengthFilter)
 	if usesReconnectFilter(l) {
 		filters = append(filters, &reconnectFilter)
 	}

@@ -93,12 +93,8 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 		f.apply(route, rule)
 	}
 	routes := corsRoutes(route, rule.CORS)
-	switch {
-	case route.GetRoute() == nil:
-	case rule.HTTP1Upgrades:
+	if rule.HTTP1Upgrades && route.GetRoute() != nil {
 		routes = append(routes, upgradeRoute(route, rule))
-	case rule.BufferBody:
-		routes = append(routes, bufferingRoute(route))
 	}
 
 	host := &routev3.VirtualHost{}

@@ -119,7 +119,10 @@ func hasAnyStatus(statuses []int) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 }
 
 func inputEquals(input proto.Message, text string) *xdsmatcherv3.Matcher_MatcherList_Predicate {
-	value := &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_Exact{Exact: text}}
+	return inputMatches(input, &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_Exact{Exact: text}})
+}
+
+func inputMatches(input proto.Message, value *xdsmatcherv3.StringMatcher) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	single := &xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate{
 		Input:   &xdscorev3.TypedExtensionConfig{Name: "input", TypedConfig: pack(input)},
 		Matcher: &xdsmatcherv3.Matcher_MatcherList_Predicate_SinglePredicate_ValueMatch{ValueMatch: value},

@@ -58,6 +58,7 @@ var mergeFilter = httpFilter{name: "merge-slashes", config: &extauthzv3.ExtAuthz
 var rematchingFilters = []string{
 	deniedSourcesFilter.name, ruleSourcesFilter.name, corsFilter.name, authenticationFilter.name, sessionFilter.name,
 	headerAliasesFilter.name,
+	bufferBodyFilter.name, // It has no settings, and does no harm to a route that would stream.
 }
 
 // mergeSlashes returns a VirtualHost message with the route that precedes those of the parts. It is empty
@@ -127,8 +128,7 @@ func matchRepeatedSlashes(depth int) *routev3.RouteMatch {
 	}
 }
 
-// servedRoutes omits the routes that only answer or redirect, on which further filters do no harm. It also omits
-// those that buffer bodies, so a request whose slashes are merged is streamed.
+// servedRoutes omits the routes that only answer or redirect, on which further filters do no harm.
 func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 	var all routev3.VirtualHost
 	for _, part := range parts {
@@ -140,8 +140,7 @@ func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 		removeCompression(route) // Rules that differ in it must not cause a redirect.
 	}
 	return slices.DeleteFunc(all.Routes, func(r *routev3.Route) bool {
-		answersItself := r.GetRoute() == nil && len(r.TypedPerFilterConfig) == 0
-		return answersItself || buffersBodies(r)
+		return r.GetRoute() == nil && len(r.TypedPerFilterConfig) == 0
 	})
 }
 

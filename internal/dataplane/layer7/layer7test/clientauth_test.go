@@ -222,7 +222,7 @@ func testSharedConnections(e *env) {
 		}
 	}
 	e.expect("421", "https://guest.w.test/", "Host", "a.test")
-	e.expect("error", "https://unlisted.test/")
+	e.expect("421", "https://unlisted.test/")
 	e.equal("certificate", e.expect("a", "https://127.0.0.1/", "Host", "a.test").commonName(), "Fairlead generated certificate")
 
 	e.applyConfig(e.mergedConfig(append(hosts, &lb.Host{Tenant: tenant, Rules: []*lb.Rule{e.all("default")}})...))

@@ -42,10 +42,13 @@ func TestEnvoyDelaysOnlyTheNewTLSSettingsOfANoisyTenant(t *testing.T) {
 			problems = append(problems, p.Object.Name+" "+p.Reason)
 		}
 		e.equal("problems", problems, []string{"new Pending", "private Pending", "switched Pending"})
-		e.expect("error", "https://new.test/")
+		e.equal("certificate", e.expect("new", "https://new.test/").commonName(), "Fairlead generated certificate")
 		e.expect("421", "https://kept.test/", "Host", "private.test")
 		e.equal("certificate", e.expect("switched", "https://switched.test/").commonName(), "for switched.test")
-		e.eventually("the removed host to refuse connections", func() bool { return e.get("https://removed.test/").err != nil })
+		e.eventually("the removed host to refuse requests", func() bool {
+			r := e.get("https://removed.test/")
+			return r.err != nil || r.String() == "421"
+		})
 	}
 	applyDelayed()
 	e.expect("421", "https://private.test/")
