@@ -106,6 +106,16 @@ func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceB
 	}
 }
 
+// addDenialPages gives error pages to a rule that denies the requests for e. Such a rule checks no client, so its
+// pages count as those of a refusal.
+func (t *translation) addDenialPages(in Input, rule *v1alpha1.RouteRule, e entry) {
+	pages := t.errorPages(in, e.backend.Service)
+	denies := rule.Response != nil && rule.Response.StatusCode >= http.StatusBadRequest
+	if denies && pages != nil && pages.IncludeRefusals {
+		rule.ErrorPages = pages
+	}
+}
+
 // originHeaders returns the headers that tell the backend for error pages which path of an Ingress has failed.
 func originHeaders(in Input, backend *networkingv1.IngressServiceBackend) []v1alpha1.Header {
 	return []v1alpha1.Header{

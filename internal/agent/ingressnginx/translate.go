@@ -2,7 +2,6 @@ package ingressnginx
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 	"strconv"
 
@@ -196,9 +195,7 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 		if in.Canary == nil {
 			for _, answer := range answers {
 				answer.RedirectToHTTPS = answer.RedirectToHTTPS && redirects
-				if answer.Response != nil && answer.Response.StatusCode >= http.StatusBadRequest {
-					answer.ErrorPages = t.errorPages(in, e.backend.Service)
-				}
+				t.addDenialPages(in, &answer, e)
 				if answer.Path == rule.Path { // The others can match outside e.
 					t.exempt(in.Class, &answer, e)
 				}

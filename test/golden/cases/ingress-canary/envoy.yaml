@@ -496,41 +496,212 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
       - disabled: true
-        name: hold-body
+        name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: none
-          transport_api_version: V3
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 2097153
-            pack_as_bytes: true
-      - disabled: true
-        name: body-length
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-          mutations:
-            request_mutations:
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: x-envoy-body-length
-                  value: '%REQUEST_DURATION%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS
-                header:
-                  key: x-envoy-body-length
-                  value: '%BYTES_RECEIVED%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: content-length
-                  value: '%REQ(x-envoy-body-length)%'
-            - remove: x-envoy-body-length
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: enlarge-buffer
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                  request_rules:
+                                  - header: :method
+                                    on_header_present:
+                                      key: buffered
+                                      metadata_namespace: fairlead
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                  manager_config:
+                                    id: unused
+                                    thread_pool:
+                                      thread_count: 1
+                                  request:
+                                    behavior:
+                                      stream_when_possible: {}
+                                    memory_buffer_bytes_limit: "2621440"
+                                    storage_buffer_bytes_limit: "0"
+                                  response:
+                                    behavior:
+                                      bypass: {}
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: hold-body
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: hold-body
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                  encode_raw_headers: true
+                                  failure_mode_allow: true
+                                  grpc_service:
+                                    envoy_grpc:
+                                      cluster_name: none
+                                  transport_api_version: V3
+                                  with_request_body:
+                                    allow_partial_message: true
+                                    max_request_bytes: 2097153
+                                    pack_as_bytes: true
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: add-body-length
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: add-body-length
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                  mutations:
+                                    request_mutations:
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%REQUEST_DURATION%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%BYTES_RECEIVED%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: content-length
+                                          value: '%REQ(x-envoy-body-length)%'
+                                    - remove: x-envoy-body-length
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -985,41 +1156,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1197,6 +1539,9 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1211,86 +1556,13 @@ virtual_hosts:
         string_match:
           safe_regex:
             regex: .*(?:^v[23]).*
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /search
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/header-pattern-6a4lqvjxsp
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-version
-        string_match:
-          safe_regex:
-            regex: .*(?:^v[23]).*
       path_separated_prefix: /search
     name: prod/header-pattern-6a4lqvjxsp
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /search
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1312,6 +1584,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1346,85 +1621,13 @@ virtual_hosts:
                     address_prefix: 10.0.0.0
                     prefix_len: 8
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /admin
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
       path_separated_prefix: /admin
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-version
-        string_match:
-          exact: "2"
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /cart
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/header-value-6ipkilpm5o
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1450,40 +1653,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /cart
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1505,43 +1675,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-canary
-        string_match:
-          exact: always
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1567,43 +1701,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-canary
-        string_match:
-          exact: never
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1629,44 +1727,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: cookie
-        string_match:
-          safe_regex:
-            regex: (?:.*; *)?canary=always(?:;.*)?
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1693,44 +1754,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: cookie
-        string_match:
-          safe_regex:
-            regex: (?:.*; *)?canary=never(?:;.*)?
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1757,43 +1781,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-      runtime_fraction:
-        default_value:
-          numerator: 12
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1818,40 +1806,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -1873,6 +1828,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2033,6 +1991,9 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2047,86 +2008,13 @@ virtual_hosts:
         string_match:
           safe_regex:
             regex: .*(?:^v[23]).*
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /search
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/header-pattern-6a4lqvjxsp
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-version
-        string_match:
-          safe_regex:
-            regex: .*(?:^v[23]).*
       path_separated_prefix: /search
     name: prod/header-pattern-6a4lqvjxsp
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /search
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2148,6 +2036,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2182,85 +2073,13 @@ virtual_hosts:
                     address_prefix: 10.0.0.0
                     prefix_len: 8
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /admin
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
       path_separated_prefix: /admin
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-version
-        string_match:
-          exact: "2"
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /cart
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/header-value-6ipkilpm5o
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2286,40 +2105,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /cart
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2341,43 +2127,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-canary
-        string_match:
-          exact: always
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2403,43 +2153,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: x-canary
-        string_match:
-          exact: never
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2465,44 +2179,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: cookie
-        string_match:
-          safe_regex:
-            regex: (?:.*; *)?canary=always(?:;.*)?
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2529,44 +2206,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: cookie
-        string_match:
-          safe_regex:
-            regex: (?:.*; *)?canary=never(?:;.*)?
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2593,43 +2233,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-      runtime_fraction:
-        default_value:
-          numerator: 12
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/all-splits-otizi2syjs
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2654,40 +2258,7 @@ virtual_hosts:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
     typed_per_filter_config:
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/shop-bnsvh5bsiz
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       rule-sources:
@@ -2709,6 +2280,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:

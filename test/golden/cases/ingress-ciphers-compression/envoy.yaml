@@ -515,41 +515,212 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
       - disabled: true
-        name: hold-body
+        name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: none
-          transport_api_version: V3
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 2097153
-            pack_as_bytes: true
-      - disabled: true
-        name: body-length
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-          mutations:
-            request_mutations:
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: x-envoy-body-length
-                  value: '%REQUEST_DURATION%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS
-                header:
-                  key: x-envoy-body-length
-                  value: '%BYTES_RECEIVED%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: content-length
-                  value: '%REQ(x-envoy-body-length)%'
-            - remove: x-envoy-body-length
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: enlarge-buffer
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                  request_rules:
+                                  - header: :method
+                                    on_header_present:
+                                      key: buffered
+                                      metadata_namespace: fairlead
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                  manager_config:
+                                    id: unused
+                                    thread_pool:
+                                      thread_count: 1
+                                  request:
+                                    behavior:
+                                      stream_when_possible: {}
+                                    memory_buffer_bytes_limit: "2621440"
+                                    storage_buffer_bytes_limit: "0"
+                                  response:
+                                    behavior:
+                                      bypass: {}
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: hold-body
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: hold-body
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                  encode_raw_headers: true
+                                  failure_mode_allow: true
+                                  grpc_service:
+                                    envoy_grpc:
+                                      cluster_name: none
+                                  transport_api_version: V3
+                                  with_request_body:
+                                    allow_partial_message: true
+                                    max_request_bytes: 2097153
+                                    pack_as_bytes: true
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: add-body-length
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: add-body-length
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                  mutations:
+                                    request_mutations:
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%REQUEST_DURATION%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%BYTES_RECEIVED%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: content-length
+                                          value: '%REQ(x-envoy-body-length)%'
+                                    - remove: x-envoy-body-length
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1004,41 +1175,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1496,41 +1838,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1988,41 +2501,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2201,112 +2885,15 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/keywords-daddoxju3f
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      response-rewrites:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
-        filter_chain:
-          filters:
-          - name: unmark
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-              mutations:
-                response_mutations:
-                - remove: transfer-encoding
-          - name: gzip
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
-              compressor_library:
-                name: gzip
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.compression.gzip.compressor.v3.Gzip
-                  compression_level: COMPRESSION_LEVEL_2
-                  memory_level: 5
-                  window_bits: 15
-              response_direction_config:
-                common_config:
-                  content_type:
-                  - application/atom+xml
-                  - application/javascript
-                  - application/json
-                  - application/manifest+json
-                  - application/rss+xml
-                  - application/wasm
-                  - application/x-javascript
-                  - application/xhtml+xml
-                  - application/xml
-                  - font/otf
-                  - font/ttf
-                  - image/svg+xml
-                  - text/css
-                  - text/csv
-                  - text/html
-                  - text/javascript
-                  - text/plain
-                  - text/xml
-                  min_content_length: 256
-                uncompressible_response_codes:
-                - 206
-                weaken_etag_on_compress: true
-          - name: permission
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
-              failure_mode_allow: true
-              forward_rules:
-                allowed_headers:
-                  patterns:
-                  - exact: :status
-                  - exact: content-type
-                  - exact: content-encoding
-              grpc_service:
-                envoy_grpc:
-                  cluster_name: fairlead.xds
-                initial_metadata:
-                - key: fairlead-compressor
-                  value: '{"Tenant":"prod","Bytes":327680}'
-              message_timeout: 2s
-              processing_mode:
-                request_header_mode: SKIP
-                response_header_mode: SEND
-                response_trailer_mode: SEND
-          - name: mark
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-              mutations:
-                response_mutations:
-                - append:
-                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                    header:
-                      key: transfer-encoding
-                      value: gzip,br,zstd
-  - match:
       prefix: /
     name: prod/keywords-daddoxju3f
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       response-rewrites:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
         filter_chain:
@@ -2515,113 +3102,15 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/names-guhkdewhdi
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      response-rewrites:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
-        filter_chain:
-          filters:
-          - name: unmark
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-              mutations:
-                response_mutations:
-                - remove: transfer-encoding
-          - name: br
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.compressor.v3.Compressor
-              choose_first: true
-              compressor_library:
-                name: br
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.compression.brotli.compressor.v3.Brotli
-                  input_block_bits: 16
-                  quality: 2
-                  window_bits: 16
-              response_direction_config:
-                common_config:
-                  content_type:
-                  - application/atom+xml
-                  - application/javascript
-                  - application/json
-                  - application/manifest+json
-                  - application/rss+xml
-                  - application/wasm
-                  - application/x-javascript
-                  - application/xhtml+xml
-                  - application/xml
-                  - font/otf
-                  - font/ttf
-                  - image/svg+xml
-                  - text/css
-                  - text/csv
-                  - text/html
-                  - text/javascript
-                  - text/plain
-                  - text/xml
-                  min_content_length: 256
-                uncompressible_response_codes:
-                - 206
-                weaken_etag_on_compress: true
-          - name: permission
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor
-              failure_mode_allow: true
-              forward_rules:
-                allowed_headers:
-                  patterns:
-                  - exact: :status
-                  - exact: content-type
-                  - exact: content-encoding
-              grpc_service:
-                envoy_grpc:
-                  cluster_name: fairlead.xds
-                initial_metadata:
-                - key: fairlead-compressor
-                  value: '{"Tenant":"prod","Bytes":786432}'
-              message_timeout: 2s
-              processing_mode:
-                request_header_mode: SKIP
-                response_header_mode: SEND
-                response_trailer_mode: SEND
-          - name: mark
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-              mutations:
-                response_mutations:
-                - append:
-                    append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                    header:
-                      key: transfer-encoding
-                      value: gzip,br,zstd
-  - match:
       prefix: /
     name: prod/names-guhkdewhdi
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       response-rewrites:
         '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfigPerRoute
         filter_chain:

@@ -497,41 +497,212 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
       - disabled: true
-        name: hold-body
+        name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: none
-          transport_api_version: V3
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 2097153
-            pack_as_bytes: true
-      - disabled: true
-        name: body-length
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-          mutations:
-            request_mutations:
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: x-envoy-body-length
-                  value: '%REQUEST_DURATION%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS
-                header:
-                  key: x-envoy-body-length
-                  value: '%BYTES_RECEIVED%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: content-length
-                  value: '%REQ(x-envoy-body-length)%'
-            - remove: x-envoy-body-length
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: enlarge-buffer
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                  request_rules:
+                                  - header: :method
+                                    on_header_present:
+                                      key: buffered
+                                      metadata_namespace: fairlead
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                  manager_config:
+                                    id: unused
+                                    thread_pool:
+                                      thread_count: 1
+                                  request:
+                                    behavior:
+                                      stream_when_possible: {}
+                                    memory_buffer_bytes_limit: "2621440"
+                                    storage_buffer_bytes_limit: "0"
+                                  response:
+                                    behavior:
+                                      bypass: {}
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: hold-body
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: hold-body
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                  encode_raw_headers: true
+                                  failure_mode_allow: true
+                                  grpc_service:
+                                    envoy_grpc:
+                                      cluster_name: none
+                                  transport_api_version: V3
+                                  with_request_body:
+                                    allow_partial_message: true
+                                    max_request_bytes: 2097153
+                                    pack_as_bytes: true
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: add-body-length
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: add-body-length
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                  mutations:
+                                    request_mutations:
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%REQUEST_DURATION%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%BYTES_RECEIVED%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: content-length
+                                          value: '%REQ(x-envoy-body-length)%'
+                                    - remove: x-envoy-body-length
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -986,41 +1157,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1206,6 +1548,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       header-aliases:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
@@ -1218,50 +1563,6 @@ virtual_hosts:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path: /.well-known/acme-challenge/token
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/solver-dhx4tdotd5
-    request_body_buffer_limit: "2621440"
-    request_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-site
-        value: office
-    response_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-frame-options
-        value: DENY
-    response_headers_to_remove:
-    - x-powered-by
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      header-aliases:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
-        mutations:
-          request_mutations:
-          - remove_on_match:
-              key_matcher:
-                safe_regex:
-                  regex: x[_.]site
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       path: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     request_headers_to_add:
@@ -1280,45 +1581,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      header-aliases:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
-        mutations:
-          request_mutations:
-          - remove_on_match:
-              key_matcher:
-                safe_regex:
-                  regex: x[_.]site
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path: /healthz
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/wiki-x4xpe64wpf
-    request_body_buffer_limit: "2621440"
-    request_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-site
-        value: office
-    response_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-frame-options
-        value: SAMEORIGIN
-    response_headers_to_remove:
-    - x-powered-by
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       header-aliases:
@@ -1329,21 +1592,6 @@ virtual_hosts:
               key_matcher:
                 safe_regex:
                   regex: x[_.]site
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
   - match:
       path: /healthz
     name: prod/wiki-x4xpe64wpf
@@ -1363,57 +1611,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      header-aliases:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
-        mutations:
-          request_mutations:
-          - remove_on_match:
-              key_matcher:
-                safe_regex:
-                  regex: x[_.]site
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/wiki-x4xpe64wpf
-    request_body_buffer_limit: "2621440"
-    request_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-site
-        value: office
-    response_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-frame-options
-        value: SAMEORIGIN
-    response_headers_to_remove:
-    - x-powered-by
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       header-aliases:
@@ -1424,9 +1622,6 @@ virtual_hosts:
               key_matcher:
                 safe_regex:
                   regex: x[_.]site
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1458,6 +1653,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       header-aliases:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
         mutations:
@@ -1662,6 +1860,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       header-aliases:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
@@ -1674,50 +1875,6 @@ virtual_hosts:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path: /.well-known/acme-challenge/token
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/solver-dhx4tdotd5
-    request_body_buffer_limit: "2621440"
-    request_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-site
-        value: office
-    response_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-frame-options
-        value: DENY
-    response_headers_to_remove:
-    - x-powered-by
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      header-aliases:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
-        mutations:
-          request_mutations:
-          - remove_on_match:
-              key_matcher:
-                safe_regex:
-                  regex: x[_.]site
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       path: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     request_headers_to_add:
@@ -1736,45 +1893,7 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      header-aliases:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
-        mutations:
-          request_mutations:
-          - remove_on_match:
-              key_matcher:
-                safe_regex:
-                  regex: x[_.]site
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path: /healthz
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/wiki-x4xpe64wpf
-    request_body_buffer_limit: "2621440"
-    request_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-site
-        value: office
-    response_headers_to_add:
-    - append_action: OVERWRITE_IF_EXISTS_OR_ADD
-      header:
-        key: x-frame-options
-        value: SAMEORIGIN
-    response_headers_to_remove:
-    - x-powered-by
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
       header-aliases:
@@ -1785,21 +1904,6 @@ virtual_hosts:
               key_matcher:
                 safe_regex:
                   regex: x[_.]site
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      rule-sources:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
-        rbac:
-          rules:
-            policies:
-              sources:
-                permissions:
-                - any: true
-                principals:
-                - remote_ip:
-                    address_prefix: 10.0.0.0
-                    prefix_len: 8
   - match:
       path: /healthz
     name: prod/wiki-x4xpe64wpf
@@ -1819,6 +1923,9 @@ virtual_hosts:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       header-aliases:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutationPerRoute
         mutations:

@@ -515,41 +515,212 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
       - disabled: true
-        name: hold-body
+        name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: none
-          transport_api_version: V3
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 2097153
-            pack_as_bytes: true
-      - disabled: true
-        name: body-length
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-          mutations:
-            request_mutations:
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: x-envoy-body-length
-                  value: '%REQUEST_DURATION%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS
-                header:
-                  key: x-envoy-body-length
-                  value: '%BYTES_RECEIVED%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: content-length
-                  value: '%REQ(x-envoy-body-length)%'
-            - remove: x-envoy-body-length
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: enlarge-buffer
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                  request_rules:
+                                  - header: :method
+                                    on_header_present:
+                                      key: buffered
+                                      metadata_namespace: fairlead
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                  manager_config:
+                                    id: unused
+                                    thread_pool:
+                                      thread_count: 1
+                                  request:
+                                    behavior:
+                                      stream_when_possible: {}
+                                    memory_buffer_bytes_limit: "2621440"
+                                    storage_buffer_bytes_limit: "0"
+                                  response:
+                                    behavior:
+                                      bypass: {}
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: hold-body
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: hold-body
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                  encode_raw_headers: true
+                                  failure_mode_allow: true
+                                  grpc_service:
+                                    envoy_grpc:
+                                      cluster_name: none
+                                  transport_api_version: V3
+                                  with_request_body:
+                                    allow_partial_message: true
+                                    max_request_bytes: 2097153
+                                    pack_as_bytes: true
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: add-body-length
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: add-body-length
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                  mutations:
+                                    request_mutations:
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%REQUEST_DURATION%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%BYTES_RECEIVED%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: content-length
+                                          value: '%REQ(x-envoy-body-length)%'
+                                    - remove: x-envoy-body-length
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1004,41 +1175,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1496,41 +1838,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2017,41 +2530,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -2414,6 +3098,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2465,57 +3152,13 @@ virtual_hosts:
           reason: the client certificate is missing or not accepted
     name: prod/api-on5ebopynp
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /.well-known/acme-challenge/token
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/solver-dhx4tdotd5
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      path_separated_prefix: /docs
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/docs-ndzasnwqyd
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -2524,36 +3167,20 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       path_separated_prefix: /api
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/api-on5ebopynp
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      path_separated_prefix: /api
-    name: prod/api-on5ebopynp
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
   - direct_response:
       status: 404
     match:
@@ -2747,41 +3374,24 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
           context_extensions:
             merge-slashes: "true"
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       path_separated_prefix: /.well-known/acme-challenge/token
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/solver-dhx4tdotd5
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      path_separated_prefix: /.well-known/acme-challenge/token
-    name: prod/solver-dhx4tdotd5
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
   - match:
       path_separated_prefix: /docs
     name: prod/docs-ndzasnwqyd

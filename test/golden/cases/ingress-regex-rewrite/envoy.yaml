@@ -496,41 +496,212 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
       - disabled: true
-        name: hold-body
+        name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-          encode_raw_headers: true
-          failure_mode_allow: true
-          grpc_service:
-            envoy_grpc:
-              cluster_name: none
-          transport_api_version: V3
-          with_request_body:
-            allow_partial_message: true
-            max_request_bytes: 2097153
-            pack_as_bytes: true
-      - disabled: true
-        name: body-length
-        typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-          mutations:
-            request_mutations:
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: x-envoy-body-length
-                  value: '%REQUEST_DURATION%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS
-                header:
-                  key: x-envoy-body-length
-                  value: '%BYTES_RECEIVED%'
-            - append:
-                append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                header:
-                  key: content-length
-                  value: '%REQ(x-envoy-body-length)%'
-            - remove: x-envoy-body-length
+          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+          default_filter_chain:
+            filters:
+            - name: enlarge-buffer
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                  request_rules:
+                                  - header: :method
+                                    on_header_present:
+                                      key: buffered
+                                      metadata_namespace: fairlead
+                              - name: enlarge-buffer
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                  manager_config:
+                                    id: unused
+                                    thread_pool:
+                                      thread_count: 1
+                                  request:
+                                    behavior:
+                                      stream_when_possible: {}
+                                    memory_buffer_bytes_limit: "2621440"
+                                    storage_buffer_bytes_limit: "0"
+                                  response:
+                                    behavior:
+                                      bypass: {}
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: hold-body
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: hold-body
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                  encode_raw_headers: true
+                                  failure_mode_allow: true
+                                  grpc_service:
+                                    envoy_grpc:
+                                      cluster_name: none
+                                  transport_api_version: V3
+                                  with_request_body:
+                                    allow_partial_message: true
+                                    max_request_bytes: 2097153
+                                    pack_as_bytes: true
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
+            - name: add-body-length
+              typed_config:
+                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+                extension_config:
+                  name: composite
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+                xds_matcher:
+                  matcher_list:
+                    matchers:
+                    - on_match:
+                        action:
+                          name: buffer
+                          typed_config:
+                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                            filter_chain:
+                              typed_config:
+                              - name: add-body-length
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                  mutations:
+                                    request_mutations:
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%REQUEST_DURATION%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS
+                                        header:
+                                          key: x-envoy-body-length
+                                          value: '%BYTES_RECEIVED%'
+                                    - append:
+                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                        header:
+                                          key: content-length
+                                          value: '%REQ(x-envoy-body-length)%'
+                                    - remove: x-envoy-body-length
+                      predicate:
+                        and_matcher:
+                          predicate:
+                          - single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: :method
+                              value_match:
+                                prefix: P
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: content-length
+                                value_match:
+                                  safe_regex:
+                                    google_re2: {}
+                                    regex: .+
+                          - not_matcher:
+                              single_predicate:
+                                input:
+                                  name: input
+                                  typed_config:
+                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                    header_name: upgrade
+                                value_match:
+                                  exact: websocket
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -985,41 +1156,212 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.custom_response.v3.CustomResponse
     - disabled: true
-      name: hold-body
+      name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-        encode_raw_headers: true
-        failure_mode_allow: true
-        grpc_service:
-          envoy_grpc:
-            cluster_name: none
-        transport_api_version: V3
-        with_request_body:
-          allow_partial_message: true
-          max_request_bytes: 2097153
-          pack_as_bytes: true
-    - disabled: true
-      name: body-length
-      typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-        mutations:
-          request_mutations:
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: x-envoy-body-length
-                value: '%REQUEST_DURATION%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS
-              header:
-                key: x-envoy-body-length
-                value: '%BYTES_RECEIVED%'
-          - append:
-              append_action: OVERWRITE_IF_EXISTS_OR_ADD
-              header:
-                key: content-length
-                value: '%REQ(x-envoy-body-length)%'
-          - remove: x-envoy-body-length
+        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+        default_filter_chain:
+          filters:
+          - name: enlarge-buffer
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                                request_rules:
+                                - header: :method
+                                  on_header_present:
+                                    key: buffered
+                                    metadata_namespace: fairlead
+                            - name: enlarge-buffer
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
+                                manager_config:
+                                  id: unused
+                                  thread_pool:
+                                    thread_count: 1
+                                request:
+                                  behavior:
+                                    stream_when_possible: {}
+                                  memory_buffer_bytes_limit: "2621440"
+                                  storage_buffer_bytes_limit: "0"
+                                response:
+                                  behavior:
+                                    bypass: {}
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: hold-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: hold-body
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                                encode_raw_headers: true
+                                failure_mode_allow: true
+                                grpc_service:
+                                  envoy_grpc:
+                                    cluster_name: none
+                                transport_api_version: V3
+                                with_request_body:
+                                  allow_partial_message: true
+                                  max_request_bytes: 2097153
+                                  pack_as_bytes: true
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
+          - name: add-body-length
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+              extension_config:
+                name: composite
+                typed_config:
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
+              xds_matcher:
+                matcher_list:
+                  matchers:
+                  - on_match:
+                      action:
+                        name: buffer
+                        typed_config:
+                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
+                          filter_chain:
+                            typed_config:
+                            - name: add-body-length
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+                                mutations:
+                                  request_mutations:
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%REQUEST_DURATION%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS
+                                      header:
+                                        key: x-envoy-body-length
+                                        value: '%BYTES_RECEIVED%'
+                                  - append:
+                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
+                                      header:
+                                        key: content-length
+                                        value: '%REQ(x-envoy-body-length)%'
+                                  - remove: x-envoy-body-length
+                    predicate:
+                      and_matcher:
+                        predicate:
+                        - single_predicate:
+                            input:
+                              name: input
+                              typed_config:
+                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                header_name: :method
+                            value_match:
+                              prefix: P
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: content-length
+                              value_match:
+                                safe_regex:
+                                  google_re2: {}
+                                  regex: .+
+                        - not_matcher:
+                            single_predicate:
+                              input:
+                                name: input
+                                typed_config:
+                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                                  header_name: upgrade
+                              value_match:
+                                exact: websocket
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1216,6 +1558,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1232,35 +1577,6 @@ virtual_hosts:
           reason: the path has a hidden dot segment or NUL
     name: prod/rewrite-7fvz2sjo5e
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/api(/|$)(.*)).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/rewrite-7fvz2sjo5e
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      regex_rewrite:
-        pattern:
-          regex: ^(?:(?i)(?:/api(/|$)(.*)).*)$
-        substitution: /\2
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       safe_regex:
         regex: (?i)(?:/api(/|$)(.*)).*
     name: prod/rewrite-7fvz2sjo5e
@@ -1271,33 +1587,8 @@ virtual_hosts:
           regex: ^(?:(?i)(?:/api(/|$)(.*)).*)$
         substitution: /\2
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/plain).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/rewrite-7fvz2sjo5e
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      regex_rewrite:
-        pattern:
-          regex: ^(?:(?i)(?:/plain).*)$
-        substitution: /
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1311,6 +1602,10 @@ virtual_hosts:
           regex: ^(?:(?i)(?:/plain).*)$
         substitution: /
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - direct_response:
       status: 404
     match:
@@ -1334,35 +1629,15 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/same-path-fukl5fmgeo
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      prefix: /
-    name: prod/same-path-fukl5fmgeo
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
 - domains:
   - shop.example.com
   name: host
@@ -1401,66 +1676,23 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
           context_extensions:
             merge-slashes: "true"
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/v1/items/new).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       safe_regex:
         regex: (?i)(?:/v1/items/new).*
     name: prod/regex-uurq4w43ah
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/v[12]/items).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1470,29 +1702,8 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/a.b).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1502,36 +1713,20 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      prefix: /
-    name: prod/regex-uurq4w43ah
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1699,6 +1894,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1715,35 +1913,6 @@ virtual_hosts:
           reason: the path has a hidden dot segment or NUL
     name: prod/rewrite-7fvz2sjo5e
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/api(/|$)(.*)).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/rewrite-7fvz2sjo5e
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      regex_rewrite:
-        pattern:
-          regex: ^(?:(?i)(?:/api(/|$)(.*)).*)$
-        substitution: /\2
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       safe_regex:
         regex: (?i)(?:/api(/|$)(.*)).*
     name: prod/rewrite-7fvz2sjo5e
@@ -1754,33 +1923,8 @@ virtual_hosts:
           regex: ^(?:(?i)(?:/api(/|$)(.*)).*)$
         substitution: /\2
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/plain).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/rewrite-7fvz2sjo5e
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      regex_rewrite:
-        pattern:
-          regex: ^(?:(?i)(?:/plain).*)$
-        substitution: /
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1794,6 +1938,10 @@ virtual_hosts:
           regex: ^(?:(?i)(?:/plain).*)$
         substitution: /
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - direct_response:
       status: 404
     match:
@@ -1812,35 +1960,15 @@ virtual_hosts:
   - x-envoy-external-address
   routes:
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/same-path-fukl5fmgeo
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      prefix: /
-    name: prod/same-path-fukl5fmgeo
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
 - domains:
   - shop.example.com
   name: host
@@ -1874,66 +2002,23 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
           context_extensions:
             merge-slashes: "true"
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/v1/items/new).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
-    typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
       safe_regex:
         regex: (?i)(?:/v1/items/new).*
     name: prod/regex-uurq4w43ah
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/v[12]/items).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1943,29 +2028,8 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
       timeout: 0s
-  - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
-      safe_regex:
-        regex: (?i)(?:/a.b).*
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
-    name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
     typed_per_filter_config:
-      body-length:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      hold-body:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
@@ -1975,36 +2039,20 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
-      headers:
-      - name: :method
-        string_match:
-          prefix: P
-      - name: content-length
-        present_match: false
       prefix: /
-    metadata:
-      filter_metadata:
-        fairlead:
-          reason: buffered
     name: prod/regex-uurq4w43ah
-    request_body_buffer_limit: "2621440"
     route:
       cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
       timeout: 0s
     typed_per_filter_config:
-      body-length:
+      buffer-body:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
-      hold-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-  - match:
-      prefix: /
-    name: prod/regex-uurq4w43ah
-    route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
-      timeout: 0s
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
