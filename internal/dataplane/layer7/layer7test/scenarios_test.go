@@ -115,7 +115,7 @@ func scenarios() []scenario {
 		{name: "response-rewrites", behavior: "Changes to a backend's redirects and cookies",
 			run: testResponseRewrites, features: lb.FeatureResponseRewrites | lb.FeatureRewrite},
 		{name: "error-pages", behavior: "Error pages from another backend", run: testErrorPages, features: lb.FeatureErrorPages},
-		{name: "error-page-access", behavior: "Refused clients cannot reach the backend for error pages",
+		{name: "error-page-access", behavior: "A route can keep refused clients from its backend for error pages",
 			run: testErrorPageAccess, features: lb.FeatureErrorPages | lb.FeatureSourceRanges},
 		{name: "timeout", behavior: "Time limits for whole responses", run: testTimeout, features: lb.FeatureTimeout},
 		{name: "cors", behavior: "CORS", run: testCORS, features: lb.FeatureCORS},
