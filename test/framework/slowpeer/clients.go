@@ -89,7 +89,7 @@ func Attacks() []Attack {
 	return []Attack{
 		Downloads(),
 		Uploads(),
-		{Name: "chunked uploads", bytesPerConnection: chunkedBytes, open: stallChunkedUpload},
+		{Name: "chunked uploads", IsBurst: true, bytesPerConnection: chunkedBytes, open: stallChunkedUpload},
 		Streams(),
 		{Name: "complete responses", IsBurst: true, bytesPerConnection: 7 << 20, open: stallStreams(48<<10, ""), usesTLS: true},
 		{Name: "compressed responses", IsBurst: true, bytesPerConnection: 48 << 20, open: stallStreams(endless, "zstd"), usesTLS: true},

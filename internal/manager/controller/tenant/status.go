@@ -198,7 +198,7 @@ func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int, blockingPr
 		blocked = proxystate.ReleaseBlockedMessage(blockingProxies...)
 	}
 	waiting := fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. "+
-		"If this persists, check the AddressPools' conditions.", loadBalancers, addresses)
+		"If this persists, check the LoadBalancers for finalizers that the tenant has added, and the AddressPools' conditions.", loadBalancers, addresses)
 
 	s := *t.Status.DeepCopy()
 	kube.SetDeletionBlocked(&s.Conditions, t.Generation, blocked)
