@@ -70,8 +70,10 @@ type LongRequest struct {
 	Client netip.Addr
 	// These are the addresses of the two sockets. Those of the backend are zero while the request has none.
 	ClientLocal, ClientRemote, BackendLocal, BackendRemote netip.AddrPort
-	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window, or that the Server has buffered.
+	// Unsent counts the bytes of the bodies that wait for an HTTP/2 window.
 	Unsent int64
+	// Buffered counts the bytes that the Server holds for lb.Rule.BufferBody.
+	Buffered int64
 	// HeaderBytes is the size of the request's headers, without compression.
 	HeaderBytes int64
 	Reported    time.Time
@@ -82,9 +84,20 @@ func (r *LongRequest) backendSide() connection { return connection{r.BackendLoca
 
 // heapBytes estimates what the request holds beyond an ordinary one, for which the Server's capacity allows.
 // HTTP/2 lets a client send large headers in a few bytes.
-func (r *LongRequest) heapBytes() int64 {
+func (r *LongRequest) heapBytes(bufferedByteCost int64) int64 {
 	const ordinaryHeaderBytes, copiesOfHeaders = 8 << 10, 4
-	return r.Unsent + copiesOfHeaders*max(r.HeaderBytes-ordinaryHeaderBytes, 0)
+	return r.Unsent + bufferedByteCost*r.Buffered + copiesOfHeaders*max(r.HeaderBytes-ordinaryHeaderBytes, 0)
+}
+
+// bufferedByteCost returns how much memory a byte of LongRequest.Buffered is assumed to take. Envoy can keep each read
+// of 512 bytes in a block of 16 KiB, and reports only the sum of the reads. Few clients send such small pieces, so the
+// worst case applies only while the heap is larger than the buffers should have made it.
+func bufferedByteCost(load Load) int64 {
+	const worstCase = (16 << 10) / 512
+	if load.MemoryPercent > bufferPercent {
+		return worstCase
+	}
+	return 1
 }
 
 // serverSocket is a socket of the Server.
@@ -176,7 +189,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 
 	hasHiddenMemory := load.SocketBytes-visible > percentOfLimit(hiddenPercent)
 	requests = b.endBrokenRequests(&v, sockets, requests, hasHiddenMemory, now)
-	transfers := transfersOf(sockets, requests, v.resets)
+	transfers := transfersOf(sockets, requests, v.resets, bufferedByteCost(load))
 
 	// The rest of the heap holds the configuration and the connections, which have their own limits. Its
 	// freed parts count too, because sockets cannot use them, and they return to the system only after minutes.
@@ -261,7 +274,9 @@ func (b *bufferLimiter) endBrokenRequests(
 }
 
 // transfersOf groups the sockets by the reported requests. It omits those that are already being reset.
-func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool) (transfers []*transfer) {
+func transfersOf(
+	sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool, bufferedByteCost int64,
+) (transfers []*transfer) {
 	byClient := map[connection]*transfer{}
 	grouped := maps.Clone(resets)
 	for _, r := range requests {
@@ -284,8 +299,8 @@ func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, re
 			grouped[client.connection] = true
 			transfers = append(transfers, t)
 		}
-		t.bytes += r.heapBytes()
-		t.heap += r.heapBytes()
+		t.bytes += r.heapBytes(bufferedByteCost)
+		t.heap += r.heapBytes(bufferedByteCost)
 
 		backend, exists := sockets[r.backendSide()]
 		if exists && !grouped[backend.connection] {

@@ -91,6 +91,25 @@ func TestLoneTenantCanUseFreeMemory(t *testing.T) {
 	}
 }
 
+func TestBodiesInSmallPiecesCannotFillTheHeap(t *testing.T) {
+	for heapPercent, wantResets := range map[int]bool{30: false, 70: true} {
+		s := newBufferScene()
+		s.load.MemoryPercent = heapPercent
+		heavy := s.add(12, "a", "web", "198.51.100.1", 0, 0)
+		spared := s.add(1, "b", "web", "198.51.100.2", 0, 0)
+		for i := range s.requests {
+			s.requests[i].Buffered = lb.MaxBufferedBodyBytes
+		}
+
+		v := s.round()
+		heavyResets, _ := countResets(v, heavy)
+		sparedResets, _ := countResets(v, spared)
+		if (heavyResets > 0) != wantResets || sparedResets > 0 {
+			t.Errorf("heap at %d%%: got %d resets for the heavy tenant, and %d for the other", heapPercent, heavyResets, sparedResets)
+		}
+	}
+}
+
 func TestHeaviestUserLosesItsTransfers(t *testing.T) {
 	for name, scene := range map[string]func(*bufferScene) (heavy, spared []LongRequest){
 		"tenant": func(s *bufferScene) (heavy, spared []LongRequest) {

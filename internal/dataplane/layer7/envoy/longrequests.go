@@ -130,14 +130,17 @@ func (l *longRequests) recordHTTP(entry *datav3.HTTPAccessLogEntry) {
 
 	// A body that Envoy discards is never sent, but takes no memory.
 	bytes = min(bytes, 2*streamWindowBytes)
+
+	var buffered int64
 	if common.GetMetadata().GetFilterMetadata()[metadataNamespace].GetFields()[bufferedKey] != nil {
 		// Envoy can keep such a body after it has sent it, for a retry or because the backend does not read it.
 		// The rest of a larger one can then fill the enlarged buffer again.
-		bytes += int64(min(entry.GetRequest().GetRequestBodyBytes(), 2*lb.MaxBufferedBodyBytes))
+		buffered = int64(min(entry.GetRequest().GetRequestBodyBytes(), 2*lb.MaxBufferedBodyBytes))
 	}
 	l.record(common, layer7.LongRequest{
 		Route:       parseRouteName(common.GetRouteName()),
 		Unsent:      bytes,
+		Buffered:    buffered,
 		HeaderBytes: int64(entry.GetRequest().GetRequestHeadersBytes()),
 	})
 }
