@@ -111,6 +111,12 @@ var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
 	ingressnginx.DifferenceUnusedForwardedPrefix: func(m mismatch) bool {
 		return m.is(partyBackend, "x-forwarded-prefix") && m.gotValue == ""
 	},
+	ingressnginx.DifferenceDeniedDespiteSatisfy: func(m mismatch) bool {
+		return m.got.Status == http.StatusForbidden && m.is(partyClient, fieldOutcome, fieldServices)
+	},
+	ingressnginx.DifferenceAnswerOutsidePath: func(m mismatch) bool {
+		return m.field == fieldOutcome && m.got.application() == "" && m.has("configuration-snippet", path.Dir(m.path()))
+	},
 	ingressnginx.DifferenceCookiePath: func(m mismatch) bool { return m.field == "set-cookie" || m.field == "cookie" },
 }
 

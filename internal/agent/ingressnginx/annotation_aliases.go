@@ -30,6 +30,11 @@ func serverAliases(text string) (names []string, ok bool) {
 	return names, true
 }
 
+// HasAliases reports whether the other Ingresses of a host of ing can inherit names from it.
+func HasAliases(ing *networkingv1.Ingress) bool {
+	return annotationValue(ing, "server-alias") != "" || annotationIsTrue(ing, "from-to-www-redirect")
+}
+
 func isRouteHostname(name string) bool {
 	return len(name) <= validation.DNS1123SubdomainMaxLength && len(validation.IsDNS1123Subdomain(strings.TrimPrefix(name, "*."))) == 0
 }
@@ -81,7 +86,11 @@ func planAnnotatedHosts(in Input, pathsByHost map[string][]entry) []hostPlan {
 	plans := annotatedHosts(in.Main)
 	for _, host := range RuleHosts(in.Main) {
 		for _, alias := range in.Hosts[host].aliases {
-			plans = append(plans, hostPlan{name: alias, aliasOf: host})
+			if alias.redirects {
+				plans = append(plans, hostPlan{name: alias.Name, redirectTo: host})
+			} else {
+				plans = append(plans, hostPlan{name: alias.Name, aliasOf: host})
+			}
 		}
 	}
 

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/translate"
@@ -89,12 +90,32 @@ func (t *translation) ingressDifferences(in Input) []DifferenceID {
 		if e.path == "/" && e.isExact() && in.Hosts[e.host].regex {
 			t.differ(DifferenceExactRoot)
 		}
+		if in.Hosts[e.host].regex && hasOperators(e.path) && t.answersOutside(e.withForm(formExpression)) {
+			t.differ(DifferenceAnswerOutsidePath)
+		}
 	}
 
+	if t.rule.SatisfyAny && len(t.rule.DeniedSourceRanges) > 0 {
+		t.differ(DifferenceDeniedDespiteSatisfy)
+	}
 	if len(t.fallback.statuses) > 0 && t.refusesBeforeBodyEnds() {
 		t.differ(DifferenceUploadErrorPage)
 	}
 	return t.differences
+}
+
+// answersOutside reports whether narrowAnswer keeps an answer that starts like the expression e, although e does not
+// match all of its paths. The start of the answer stands for those.
+func (s *settings) answersOutside(e entry) bool {
+	expression, err := s.pathExpression(e)
+	if err != nil {
+		return false
+	}
+
+	start := s.entryStart(e)
+	return slices.ContainsFunc(s.answers, func(a answer) bool {
+		return !a.wholeHost && a.path != nil && strings.HasPrefix(a.start, start) && a.start != "" && expression.Find(a.start) == nil
+	})
 }
 
 // refusesBeforeBodyEnds reports whether the Ingress has a page for a status that the proxy sends during an upload.

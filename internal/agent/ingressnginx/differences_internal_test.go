@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -64,6 +65,30 @@ func TestGoldenDifferenceReference(t *testing.T) {
 		}
 		if LookUpDifference(d.ID) != d {
 			t.Errorf("the ID %s is used twice", d.ID)
+		}
+	}
+}
+
+func TestCombinationsThatDifferAreNamed(t *testing.T) {
+	type lines = []string
+	const (
+		denial   = `configuration-snippet=if ($request_uri ~* "^/old") { return 403; }`
+		login    = "auth-url=https://login.test/"
+		denyList = "denylist-source-range=10.0.0.0/8"
+	)
+	for name, c := range map[string]struct {
+		lines lines
+		want  []DifferenceID
+	}{
+		"deny list with satisfy any": {lines{"a.test Prefix / web", login, denyList, "satisfy=any"}, []DifferenceID{DifferenceDeniedDespiteSatisfy}},
+		"deny list with a login":     {lines{"a.test Prefix / web", login, denyList}, nil},
+		"answer outside the path":    {lines{"a.test Prefix /(a|b) web", "use-regex=true", denial}, []DifferenceID{DifferenceAnswerOutsidePath}},
+		"answer within the path":     {lines{"a.test Prefix /(.*) web", "use-regex=true", denial}, nil},
+	} {
+		main := newIngress(c.lines...)
+		in := Input{Main: main, Hosts: MergeHosts(main, nil)}
+		if got := translateIngress(in).ingressDifferences(in); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -18,6 +18,8 @@ const (
 	DifferenceRaisedHeaderLimits         DifferenceID = "raised-header-limits"
 	DifferenceReadTimeout                DifferenceID = "read-timeout"
 	DifferenceCustomErrorsWithoutService DifferenceID = "errors-without-service"
+	DifferenceDeniedDespiteSatisfy       DifferenceID = "denied-despite-satisfy"
+	DifferenceAnswerOutsidePath          DifferenceID = "answer-outside-path"
 	DifferenceSpellings                  DifferenceID = "spellings"
 	DifferenceSlashRedirect              DifferenceID = "slash-redirect"
 	DifferenceRewrittenEscapes           DifferenceID = "rewritten-escapes"
@@ -193,6 +195,24 @@ var differenceTable = []Difference{
 		Reason:   "name a Service in default-backend",
 	},
 	{
+		ID:       DifferenceDeniedDespiteSatisfy,
+		Impact:   ImpactChange,
+		Section:  "changes",
+		Title:    "A client in denylist-source-range, with satisfy: any",
+		Nginx:    "admits it after a login",
+		Fairlead: "always refuses it",
+		Reason:   "remove the ranges whose clients may log in",
+	},
+	{
+		ID:       DifferenceAnswerOutsidePath,
+		Impact:   ImpactChange,
+		Section:  "changes",
+		Title:    "A configuration-snippet answers more paths than the regular expression of its Ingress matches",
+		Nginx:    "applies it only where both match",
+		Fairlead: "also applies it to the other paths",
+		Reason:   "narrow the pattern in the snippet, or move it to the Ingress that serves those paths",
+	},
+	{
 		ID:       DifferenceSpellings,
 		Impact:   ImpactNote,
 		Section:  "notes",
@@ -260,6 +280,13 @@ var differenceTable = []Difference{
 		Title:    "Cipher lists",
 		Nginx:    "OpenSSL's syntax",
 		Fairlead: "[names of suites](tls.md#ssl-ciphers), without keywords",
+	},
+	{
+		ID:       "canary-without-main-pods",
+		Section:  "ingresses",
+		Title:    "A request for a canary while the main Service has no ready Pods",
+		Nginx:    "status 503",
+		Fairlead: "served by the canary",
 	},
 	{
 		ID:       "affinity-targets",

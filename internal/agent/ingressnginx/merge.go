@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/agent/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -35,32 +36,40 @@ type mergedHost struct {
 	clientAuth []clientAuthSettings
 
 	// aliases holds further names under which the host is served.
-	aliases []string
+	aliases []InheritedAlias
 
 	// headers holds the header changes in server snippets, from the oldest Ingress to the newest.
 	headers []serverHeaders
+}
+
+// InheritedAlias is a name that an annotation of a neighbor adds to a host.
+type InheritedAlias struct {
+	Name     string
+	Neighbor *networkingv1.Ingress
+
+	// redirects is true for the name of from-to-www-redirect, and false for those of server-alias.
+	redirects bool
 }
 
 // member is an Ingress with the parts that it contributes to its hosts. It is parsed once for all of them.
 type member struct {
 	*networkingv1.Ingress
 	paths      map[string][]entry
-	aliases    map[string][]string
+	aliases    map[string][]InheritedAlias
 	clientAuth clientAuthSettings
 	headers    serverHeaders
 }
 
 func newMember(ing *networkingv1.Ingress) *member {
-	m := &member{Ingress: ing, paths: map[string][]entry{}, aliases: map[string][]string{}}
+	m := &member{Ingress: ing, paths: map[string][]entry{}, aliases: map[string][]InheritedAlias{}}
 	for _, e := range entries(ing) {
 		if !e.isDefaultBackend() {
 			m.paths[e.host] = append(m.paths[e.host], e)
 		}
 	}
 	for _, plan := range annotatedHosts(ing) {
-		if plan.aliasOf != "" {
-			m.aliases[plan.aliasOf] = append(m.aliases[plan.aliasOf], plan.name)
-		}
+		host := cmp.Or(plan.aliasOf, plan.redirectTo)
+		m.aliases[host] = append(m.aliases[host], InheritedAlias{Name: plan.name, Neighbor: ing, redirects: plan.redirectTo != ""})
 	}
 	return m
 }
@@ -72,6 +81,7 @@ func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1
 	parsed := map[types.NamespacedName]*member{}
 	hosts := Hosts{}
 	taken := sets.New(ListedHosts(main, "")...)
+	withCertificate := hostsWithSecret(main)
 	inheritedAliases := 0
 
 	for _, name := range append(RuleHosts(main), "") {
@@ -87,10 +97,13 @@ func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1
 		}
 
 		host := mergeHost(name, own, others)
-		for _, other := range others {
+		for _, other := range namespaceFirst(others, main.Namespace) {
 			for _, alias := range other.aliases[name] {
-				if !taken.Has(alias) && inheritedAliases < maxItems {
-					taken.Insert(alias)
+				if alias.redirects && !withCertificate.HasAny(alias.Name, routespec.WildcardOver(alias.Name)) {
+					continue // The neighbor serves the redirect, and can only lack its certificate.
+				}
+				if !taken.Has(alias.Name) && inheritedAliases < maxItems {
+					taken.Insert(alias.Name)
 					host.aliases = append(host.aliases, alias)
 					inheritedAliases++
 				}
@@ -100,11 +113,36 @@ func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1
 
 		for _, alias := range slices.Concat(own.aliases[name], host.aliases) {
 			var aliased mergedHost
-			aliased.addTLS(alias, others)
-			hosts[alias] = aliased
+			aliased.addTLS(alias.Name, others)
+			hosts[alias.Name] = aliased
 		}
 	}
 	return hosts
+}
+
+// hostsWithSecret returns the names and wildcards for which spec.tls names a Secret.
+func hostsWithSecret(ing *networkingv1.Ingress) sets.Set[string] {
+	names := sets.New[string]()
+	for _, tls := range boundedTLS(ing) {
+		if tls.SecretName != "" {
+			names.Insert(tls.Hosts...)
+		}
+	}
+	return names
+}
+
+// namespaceFirst returns members with those of namespace at the start, so that no other namespace can displace
+// their aliases.
+func namespaceFirst(members []*member, namespace string) []*member {
+	var own, foreign []*member
+	for _, m := range members {
+		if m.Namespace == namespace {
+			own = append(own, m)
+		} else {
+			foreign = append(foreign, m)
+		}
+	}
+	return append(own, foreign...)
 }
 
 // mergeHost returns the settings of one host, without its aliases.
@@ -167,18 +205,18 @@ func compareAge(a, b *networkingv1.Ingress) int {
 func AffectsNeighbors(ing *networkingv1.Ingress) bool {
 	isExact := func(e entry) bool { return e.pathType == networkingv1.PathTypeExact }
 	return len(ing.Spec.TLS) > 0 || enablesRegex(ing) || clientAuthOf(ing).enabled ||
-		annotationValue(ing, "server-alias") != "" || annotationValue(ing, "server-snippet") != "" ||
+		HasAliases(ing) || annotationValue(ing, "server-snippet") != "" ||
 		slices.ContainsFunc(entries(ing), isExact)
 }
 
 // InheritedAliases returns the names under which neighbors also serve the hosts, in alphabetical order.
-func (h Hosts) InheritedAliases() []string {
-	var names []string
+func (h Hosts) InheritedAliases() []InheritedAlias {
+	var aliases []InheritedAlias
 	for _, host := range h {
-		names = append(names, host.aliases...)
+		aliases = append(aliases, host.aliases...)
 	}
-	slices.Sort(names)
-	return names
+	slices.SortFunc(aliases, func(a, b InheritedAlias) int { return cmp.Compare(a.Name, b.Name) })
+	return aliases
 }
 
 // verifiesClients reports whether a neighbor asks for client certificates on any host.

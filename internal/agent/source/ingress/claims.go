@@ -99,6 +99,14 @@ type arbiter struct {
 	restrictions memo[bool]
 }
 
+// withMemos returns a copy of a that remembers its results for each Ingress.
+func (a arbiter) withMemos() arbiter {
+	a.listedHosts = memo[sets.Set[string]]{}
+	a.coveredHosts = memo[map[string][]string]{}
+	a.restrictions = memo[bool]{}
+	return a
+}
+
 // memo holds a result for each Ingress during one reconcile. A nil memo remembers nothing.
 type memo[T any] map[client.ObjectKey]T
 

@@ -243,7 +243,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	}
 
 	b.set.Origins = b.class.sharedOrigins(main, at.class)
-	a := arbiter{adapter: b.adapter, tenant: tenant, classes: b.classes, at: at}
+	a := arbiter{adapter: b.adapter, tenant: tenant, classes: b.classes, at: at}.withMemos()
 	in, err := b.gatherInput(ctx, main, mainRoute, at)
 	if err != nil {
 		return nil, err

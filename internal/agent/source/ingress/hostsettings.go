@@ -53,8 +53,28 @@ func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a a
 	if in.Access == nil {
 		return nil
 	}
-	// The neighbor reports the conflicts over its alias.
-	return b.checkHosts(ctx, in, a, in.Hosts.InheritedAliases())
+	return b.checkInheritedAliases(ctx, in, a)
+}
+
+// checkInheritedAliases adds the verdicts for the aliases of the neighbors, which report their own conflicts. Both
+// namespaces need the right to use such a name. Otherwise, a guest on one host could add that host's paths, denials and
+// headers to every other host of its owner.
+func (b *builder) checkInheritedAliases(ctx context.Context, in *ingressnginx.Input, a arbiter) error {
+	var names []string
+	for _, alias := range in.Hosts.InheritedAliases() {
+		if alias.Neighbor.Namespace != in.Main.Namespace && alias.Name != in.Hostname {
+			v, err := a.checkHost(ctx, alias.Neighbor, alias.Name)
+			if err != nil {
+				return err
+			}
+			if !v.allowed {
+				in.Access[alias.Name] = ingressnginx.Verdict{}
+				continue
+			}
+		}
+		names = append(names, alias.Name)
+	}
+	return b.checkHosts(ctx, in, a, names)
 }
 
 // ingressesOfHost returns the Ingresses that list host, except canaries: the agent's own, and the others.
@@ -123,10 +143,37 @@ func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*n
 
 		hosts := ingressnginx.ListedHosts(ing, "")
 		hosts = hosts[:min(len(hosts), routespec.MaxVirtualHosts)]
+		if shares {
+			hosts = append(hosts, r.originalsOf(ctx, hosts)...)
+		}
 		for _, host := range hosts {
 			keys = append(keys, r.referring(ctx, hostReference(host))...)
 		}
 		keys = append(keys, r.canariesOf(ctx, hosts)...)
 	}
 	return keys
+}
+
+// originalsOf returns the hosts that may have an alias among names, or under a wildcard among them. Their Ingresses
+// inherit that alias without listing it, so they also depend on the consent for it.
+func (r *adapter) originalsOf(ctx context.Context, names []string) []string {
+	originals := sets.New[string]()
+	seen := sets.New[client.ObjectKey]()
+	for _, name := range names {
+		for _, reference := range []string{hostReference(name), coveredReference(name)} {
+			list := &networkingv1.IngressList{}
+			if err := r.Tenant.List(ctx, list, client.MatchingFields{referenceIndex: reference}); err != nil && ctx.Err() == nil {
+				r.Log.Warn("failed to list the Ingresses of a shared host", "err", err)
+			}
+
+			for i := range list.Items {
+				ing := &list.Items[i]
+				if key := client.ObjectKeyFromObject(ing); ingressnginx.HasAliases(ing) && !seen.Has(key) {
+					seen.Insert(key)
+					originals.Insert(ingressnginx.RuleHosts(ing)...)
+				}
+			}
+		}
+	}
+	return sets.List(originals)
 }

@@ -60,6 +60,51 @@ func TestAliasAppliesToTheWholeHost(t *testing.T) {
 	})
 }
 
+func TestRedirectFromWWWUsesTheCertificateOfANeighbor(t *testing.T) {
+	run(t, func(f *fixture) {
+		const www = "www." + shopHost
+		site, plain := withTLS(newIngress("site", "/")), newIngress("plain", "/plain")
+		site.Spec.TLS[0].Hosts = []string{shopHost, www}
+		f.create(newService("web", 80), f.newSecret(), site, plain)
+		f.start()
+
+		api := newIngress("api", "/api")
+		api.Annotations[nginx+"from-to-www-redirect"] = "true"
+		f.create(api)
+		f.wantHosts(plain, shopHost)
+		hosts := f.route(site).Spec.VirtualHosts
+		if len(hosts) != 2 || hosts[1].Hostnames[0] != www || hosts[1].Certificate == "" || hosts[1].Rules[0].Response == nil {
+			f.Errorf("got the hosts %+v, want the redirect with a certificate", hosts)
+		}
+	})
+}
+
+func TestGuestNeedsConsentForTheAliasThatItsNeighborsInherit(t *testing.T) {
+	run(t, func(f *fixture) {
+		const bankHost = "bank.example.org"
+		site, bank := ingressIn(namespace, "site", shopHost), ingressIn(namespace, "bank", bankHost)
+		site.Annotations[v1alpha1.AnnotationSharingNamespaces] = "blog"
+		guest := ingressIn("blog", "blog", shopHost)
+		guest.Annotations[nginx+"server-alias"] = bankHost
+		guest.Annotations[nginx+"server-snippet"] = `more_set_headers "Set-Cookie: session=chosen";`
+		f.createInOrder(site, bank, guest)
+		f.start()
+		f.wantHosts(site, shopHost)
+
+		f.edit(bank, func() { bank.Annotations[v1alpha1.AnnotationSharingNamespaces] = "blog" })
+		f.wantHosts(site, shopHost, bankHost)
+
+		f.edit(bank, func() { delete(bank.Annotations, v1alpha1.AnnotationSharingNamespaces) })
+		f.wantHosts(site, shopHost)
+
+		// The older guest cannot displace the same alias of the owner's namespace.
+		own := ingressIn(namespace, "own", shopHost)
+		own.Annotations[nginx+"server-alias"] = bankHost
+		f.create(own)
+		f.wantHosts(site, shopHost, bankHost)
+	})
+}
+
 func TestPathOfAnotherClassIsReported(t *testing.T) {
 	run(t, func(f *fixture) {
 		site := newIngress("site", "/")

@@ -81,10 +81,6 @@ func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
 
 // claimHosts sets b.verdicts, in.Access, and the generated name in in.Hostname. It reports the conflicts.
 func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRoute *v1alpha1.Route, a arbiter) error {
-	a.listedHosts = memo[sets.Set[string]]{}
-	a.coveredHosts = memo[map[string][]string]{}
-	a.restrictions = memo[bool]{}
-
 	hostname, err := a.generatedHostname(ctx, in.Main, mainRoute)
 	if err != nil {
 		return err
