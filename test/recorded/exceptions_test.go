@@ -105,6 +105,9 @@ var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
 	ingressnginx.DifferenceCustomErrorsWithoutService: func(m mismatch) bool {
 		return m.want.outcome() == "404" && m.got.Status >= http.StatusBadRequest
 	},
+	ingressnginx.DifferenceErrorPageWithOtherHost: func(m mismatch) bool {
+		return m.want.Service == roleErrors && m.got.Status >= http.StatusBadRequest
+	},
 	ingressnginx.DifferenceCanaryErrorPage: func(m mismatch) bool {
 		return m.want.Service == "canary" && m.got.Service == roleErrors
 	},

@@ -66,7 +66,10 @@ func (p *parser) parseFallback(classBackend *ingressv1.ServiceReference) {
 		p.notes.Add(feedback.ReasonSettingIgnored, format, Prefix)
 		p.differ(DifferenceCustomErrorsWithoutService)
 	case p.upstreamHost != "":
-		p.problems.Add(feedback.ReasonSettingIgnored, lost+" does not work with another Host header; remove it or %supstream-vhost", Prefix)
+		const format = lost + " does not work with another Host header; remove it or %supstream-vhost"
+		p.problems.Add(feedback.ReasonSettingIgnored, format, Prefix)
+		p.notes.Add(feedback.ReasonSettingIgnored, format, Prefix)
+		p.differ(DifferenceErrorPageWithOtherHost)
 	default:
 		p.fallback.statuses = sets.List(statuses)
 	}

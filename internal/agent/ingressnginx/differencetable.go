@@ -4,6 +4,7 @@ package ingressnginx
 const (
 	DifferenceRestrictedRedirect         DifferenceID = "restricted-redirect"
 	DifferenceUploadErrorPage            DifferenceID = "upload-error-page"
+	DifferenceErrorPageWithOtherHost     DifferenceID = "error-page-with-other-host"
 	DifferenceCanaryErrorPage            DifferenceID = "canary-error-page"
 	DifferenceUnusedForwardedPrefix      DifferenceID = "unused-forwarded-prefix"
 	DifferenceCookiePath                 DifferenceID = "cookie-path"
@@ -67,6 +68,15 @@ var differenceTable = []Difference{
 		Nginx:    "sends the page from custom-http-errors",
 		Fairlead: "sends the status without that page",
 		Reason:   "check that clients do not need the page for status 401, 403 or 413",
+	},
+	{
+		ID:       DifferenceErrorPageWithOtherHost,
+		Impact:   ImpactChange,
+		Section:  "changes",
+		Title:    "custom-http-errors together with upstream-vhost",
+		Nginx:    "replaces the errors with pages",
+		Fairlead: "keeps the errors",
+		Reason:   "remove upstream-vhost, or let the backend send the pages",
 	},
 	{
 		ID:       DifferenceCanaryErrorPage,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
@@ -14,6 +15,12 @@ func (s *snippetParser) accessDirective(d directive) error {
 	case len(d.args) != 1:
 		return errDirectiveArguments
 	case s.accessDecided:
+		return nil
+	case s.rule.SourceRanges != nil && d.name == "deny" && d.args[0] == "all":
+		// The allow list comes first in nginx too, and already ends by denying all other clients.
+		const warning = `The directive "deny all" has no effect beside an allow list, as in ingress-nginx; remove one of the two`
+		s.problems.Add(feedback.ReasonSettingIgnored, warning)
+		s.notes.Add(feedback.ReasonSettingIgnored, warning)
 		return nil
 	case s.rule.SourceRanges != nil:
 		return errors.New("conflicts with the annotation allowlist-source-range; move its ranges there")

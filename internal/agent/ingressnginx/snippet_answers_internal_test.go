@@ -171,6 +171,7 @@ func TestSettingsOfChartsAreAcceptedOrReported(t *testing.T) {
 		{[]string{inPath + "if ($request_uri ~ token=) { return 403; }"}, "can match the query"},
 		{[]string{inPath + `if ($uri ~ \.bak$) { return 403; }`}, "outside the paths"},
 		{[]string{inPath + "if ($host = b.c.test) { return 403; }", "*.c.test Prefix / web"}, "list of hosts"},
+		{[]string{inPath + "deny all;", "allowlist-source-range=10.0.0.0/8"}, "no effect beside an allow list"},
 		{[]string{inPath + "allow 10.1.0.0/16; deny 10.0.0.0/8;"}, "overlaps"},
 		{[]string{inPath + "return 403;", "ssl-passthrough=true"}, "bypasses the denials"},
 	} {
