@@ -393,7 +393,7 @@ var differenceTable = []Difference{
 		ID:       DifferenceCORSDetails,
 		Impact:   ImpactHarmless,
 		Section:  "harmless",
-		Title:    "CORS",
+		Title:    "CORS with a list of origins",
 		Nginx:    "answers preflights and any `OPTIONS` with status 204, and sends the lists of methods and headers with every response",
 		Fairlead: "answers preflights with status 200, forwards other `OPTIONS`, sends the lists only in preflights, and adds `Vary`",
 	},
