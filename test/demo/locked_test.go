@@ -107,7 +107,7 @@ func TestLockedClass(t *testing.T) {
 	for _, a := range attempts {
 		l.expectStatus(a.visit, a.wantStatus)
 	}
-	l.expectStatus(stranger, http.StatusMisdirectedRequest)
+	l.expectNoHandshake(stranger)
 	l.expectBackend(health, "")
 	l.expectBackend(visit{host: l.site, session: validSession}, user)
 	l.expectStatus(visit{host: l.site}, statusDenied)
