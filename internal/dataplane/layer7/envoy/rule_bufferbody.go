@@ -74,8 +74,13 @@ func forUploadsWithoutLength(name string, configs ...proto.Message) *corev3.Type
 
 	// A matcher cannot tell whether a request has a body. One prefix selects POST, PUT and PATCH.
 	isUpload := inputMatches(header(":method"), &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_Prefix{Prefix: "P"}})
-	anyValue := &xdsmatcherv3.RegexMatcher{EngineType: &xdsmatcherv3.RegexMatcher_GoogleRe2{GoogleRe2: &xdsmatcherv3.RegexMatcher_GoogleRE2{}}, Regex: ".+"}
-	hasLength := inputMatches(header("content-length"), &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_SafeRegex{SafeRegex: anyValue}})
+	anyValue := &xdsmatcherv3.RegexMatcher{
+		EngineType: &xdsmatcherv3.RegexMatcher_GoogleRe2{GoogleRe2: &xdsmatcherv3.RegexMatcher_GoogleRE2{}},
+		Regex:      ".+",
+	}
+	hasLength := inputMatches(header("content-length"), &xdsmatcherv3.StringMatcher{
+		MatchPattern: &xdsmatcherv3.StringMatcher_SafeRegex{SafeRegex: anyValue},
+	})
 	isUpgrade := inputEquals(header("upgrade"), "websocket") // See disguiseUpgrades.
 	all := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{
 		Predicate: []*xdsmatcherv3.Matcher_MatcherList_Predicate{isUpload, negatePredicate(hasLength), negatePredicate(isUpgrade)},
