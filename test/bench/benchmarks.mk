@@ -41,6 +41,6 @@ bench-tunnel: build kube envoy
 
 # Measure Ingresses and Gateways beside plain Envoy, Contour, Traefik and nginx (needs root); takes up to 35 minutes, or 5 with ARGS=-quick; ARGS=-isolation measures only a noisy tenant and the checks.
 bench-http: build kube envoy contour traefik
-	@hack/deps.sh ip nginx wrk
+	@hack/deps.sh ip nft nginx wrk h2load valgrind
 	@test/bench/http/baseline.sh
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/http $(ARGS)

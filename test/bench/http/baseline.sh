@@ -20,3 +20,4 @@ build() {
 
 build 1cf64cee bin/baseline         # for the time that a change takes
 build 49e3104a bin/baseline-buffers # the last commit that did not limit Envoy's buffers
+build 70d23a7f bin/baseline-cost    # for the CPU time of a request, and of an idle proxy

@@ -22,8 +22,17 @@ var (
 	rateLimitBounds         = report.AtLeast(report.NoGoal, 0.3)  // 0.45 and 0.40 (0.32 to 0.44)
 	clientCertificateBounds = report.AtMost(report.NoGoal, 1.35)  // 1.17 (1.12 to 1.28)
 	metricsRateBounds       = report.AtLeast(0.95, 0.89)          // 0.97 (0.92 to 1.01)
-	previousBuildBounds     = report.AtLeast(0.97, 0.92)          // 0.98 (0.94 to 1.01)
 )
+
+// CPU time, relative to that of the commit in baseline.sh.
+var (
+	plainRateBounds     = report.AtLeast(1.05, 0.97)
+	protectedRateBounds = report.AtLeast(1.25, 1.1)
+	idleBounds          = report.AtMost(0.25, 0.3)
+)
+
+// Instructions of Envoy's worker for a plain request, in thousands.
+var instructionBounds = report.AtMost(report.NoGoal, 1000)
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (

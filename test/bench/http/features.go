@@ -31,13 +31,21 @@ func (b *bench) applyProtected(name string, pairs ...string) (host string) {
 	return hostname(name)
 }
 
+// credentials is the header with the name "user" and the password "secret".
+const credentials = "Authorization: Basic dXNlcjpzZWNyZXQ="
+
+// applyUsers creates the Secret "users", which accepts credentials.
+func (b *bench) applyUsers() {
+	hash := value(bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.DefaultCost))
+	must(b.apply(b.tenant.Cluster, `{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "user:%s"}}`, hash))
+}
+
 // authentication measures what each kind of authentication, and the limits for each client, cost.
 func (b *bench) authentication() {
 	b.start("authentication")
 	b.startBackend(2)
 	b.applyCertificate(hostname("*"))
-	hash := value(bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.DefaultCost))
-	must(b.apply(b.tenant.Cluster, `{apiVersion: v1, kind: Secret, metadata: {name: users}, stringData: {auth: "user:%s"}}`, hash))
+	b.applyUsers()
 
 	open := &variant{name: "none", host: b.applyProtected("open")}
 	variants := []*variant{
@@ -50,7 +58,7 @@ func (b *bench) authentication() {
 	}
 	for _, v := range variants {
 		v.url = fmt.Sprintf("http://%s:%d/", b.address(), httpPort)
-		v.headers = []string{"Authorization: Basic dXNlcjpzZWNyZXQ="} // user:secret
+		v.headers = []string{credentials}
 		v.process = b.envoy
 	}
 	b.sampleInRounds(variants)
@@ -99,33 +107,4 @@ func (b *bench) clientCertificates(openHost string) {
 		must(errors.New("a client without a certificate was served"))
 	}
 	b.addRatio("authentication: client certificate, CPU time", protected, open, "µs per connection", clientCertificateBounds)
-}
-
-// regression compares a route without annotations with the same route in another build of Fairlead.
-func (b *bench) regression() {
-	before := b.newPrevious()
-	defer before.stop()
-
-	// A cluster avoids the node ports that are in use, so both start before the backend.
-	before.start("regression-previous")
-	b.start("regression")
-	before.startBackend(1)
-	b.applyServices(1)
-
-	var variants []*variant
-	for _, build := range []*bench{before, b} {
-		must(build.applyIngress("shop", "static-0", ""))
-		variants = append(variants, &variant{
-			url:     fmt.Sprintf("http://%s:%d/catalog/shoes?page=2", build.address(), httpPort),
-			host:    hostname("shop"),
-			headers: browserHeaders,
-			process: build.envoy,
-		})
-	}
-	previous, current := variants[0], variants[1]
-	current.compareWith(previous, previousBuildBounds)
-	b.sampleInRounds(variants)
-
-	b.addRates("throughput relative to the previous build", current, previous)
-	b.addCosts("CPU time relative to the previous build", current.costs, previous.costs)
 }

@@ -188,6 +188,10 @@ var browserHeaders = []string{
 	"Sec-Fetch-Dest: document",
 	"Sec-Fetch-Mode: navigate",
 	"Sec-Fetch-Site: none",
+	"Sec-Fetch-User: ?1",
+	"Upgrade-Insecure-Requests: 1",
+	"Referer: https://www.example.com/catalog",
+	"Priority: u=0, i",
 }
 
 // checks measures what the limits, the removal of forged headers and the path guards cost. The

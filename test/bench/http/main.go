@@ -69,17 +69,17 @@ func main() {
 	defer stop()
 	b := &bench{ctx: ctx, checkout: value(testkit.ModuleRoot()), rounds: defaultRounds, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
 	b.loadBalancers = 10_000
-	parts := flag.String("parts", "throughput,tls,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
-		"comma-separated parts to run; the others are https, httproute and regression")
+	parts := flag.String("parts", "throughput,tls,cost,instructions,idle,balancing,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
+		"comma-separated parts to run; the others are https and httproute")
 	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
 	quick := flag.Bool("quick", false, "make a trial run with a tenth of the routes and requests and fewer rounds, to which most limits do not apply")
 	flag.IntVar(&b.rounds, "rounds", b.rounds, "number of interleaved rounds for each ratio; an undecided one gets up to four times as many")
 	flag.IntVar(&b.hosts, "hosts", b.hosts, "number of hosts for the parts scale, https and httproute")
 	var output report.Format
 	flag.Var(&output, "o", report.FormatUsage)
-	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
-	flag.StringVar(&b.previous, "previous", binary("baseline"),
-		"an older checkout in which 'make build' has run, for the parts https, httproute and regression")
+	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs, and profiles of the proxy")
+	flag.StringVar(&b.previous, "previous", "",
+		"a checkout in which 'make build' has run, which replaces the older commit in the parts cost, idle, https and httproute")
 	flag.Parse()
 	if *isolation {
 		*parts = isolationParts
@@ -128,7 +128,9 @@ func (b *bench) run(parts []string) (err error) {
 			"authentication": b.authentication,
 			"tls":            b.tls,
 			"metrics":        b.metrics,
-			"regression":     b.regression,
+			"cost":           b.cost,
+			"instructions":   b.instructions,
+			"idle":           b.idle,
 			"accuracy":       b.accuracy,
 			"top":            b.top,
 			"changes":        b.changes,

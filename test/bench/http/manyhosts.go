@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -50,13 +51,14 @@ func (b *bench) startPair(part string, previous *bench) {
 	previous.applyServices(services)
 }
 
-func (b *bench) newPrevious() *bench {
-	return &bench{ctx: b.ctx, checkout: b.previous, dir: b.dir, hosts: b.hosts}
+// newPrevious returns a bench for the older build that baseline.sh has put in a directory of bin.
+func (b *bench) newPrevious(name string) *bench {
+	return &bench{ctx: b.ctx, checkout: cmp.Or(b.previous, binary(name)), dir: b.dir, hosts: b.hosts}
 }
 
 // https measures a new HTTPS host among many that each have their own certificate.
 func (b *bench) https() {
-	previous := b.newPrevious()
+	previous := b.newPrevious("baseline")
 	defer previous.stop()
 	b.startPair("https", previous)
 	previousAddress := previous.addHTTPSHosts()
@@ -271,7 +273,7 @@ func (b *bench) startContourForIngresses() *testkit.Process {
 
 // httpRoute measures a change to one of many HTTPRoutes.
 func (b *bench) httpRoute() {
-	previous := b.newPrevious()
+	previous := b.newPrevious("baseline")
 	defer previous.stop()
 	b.startPair("httproute", previous)
 	previousURL := previous.addHTTPRoutes()

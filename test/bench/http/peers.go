@@ -2,12 +2,15 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 
 	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // envoyTLS starts the filter chain of a handwritten configuration. Its parameters are the files of the
@@ -16,7 +19,9 @@ const envoyTLS = `- transport_socket:
         name: tls
         typed_config:
           "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
-          common_tls_context: {tls_certificates: [{certificate_chain: {filename: %s}, private_key: {filename: %s}}]}
+          common_tls_context:
+            alpn_protocols: [h2, http/1.1]
+            tls_certificates: [{certificate_chain: {filename: %s}, private_key: {filename: %s}}]
       filters:`
 
 // traefikRoutes has the parameters hostname, servers, certificate and key.
@@ -27,16 +32,18 @@ tls: {certificates: [{certFile: %s, keyFile: %s}]}
 `
 
 // defaultNginx has the parameters path prefix, servers, port, certificate and key. It runs in one
-// process, so that all of its CPU time is counted. It enables TLS 1.3, which the other proxies use.
+// process, so that all of its CPU time is counted. It enables TLS 1.3, which the other proxies use, and
+// keeps client connections open, because h2load does not reopen those of HTTP/2.
 //
 // Each request opens an upstream connection. That does not exhaust the ephemeral ports: a sample
 // lasts one second, after which Linux reuses a loopback port in TIME_WAIT (tcp_tw_reuse=2).
 const defaultNginx = `daemon off; master_process off; pid %[1]s.pid; events {}
 http {
   access_log %[1]s-access.log;
+  keepalive_requests 1000000;
   upstream web { %[2]s }
   server {
-    listen 127.0.0.1:%[3]d ssl;
+    listen 127.0.0.1:%[3]d ssl http2;
     ssl_protocols TLSv1.2 TLSv1.3;
     ssl_certificate %[4]s;
     ssl_certificate_key %[5]s;
@@ -51,7 +58,7 @@ http {
   keepalive_requests 1000000;
   upstream web { %s keepalive 128; }
   server {
-    listen 127.0.0.1:%d ssl;
+    listen 127.0.0.1:%d ssl http2;
     ssl_protocols TLSv1.2 TLSv1.3;
     ssl_certificate %s;
     ssl_certificate_key %s;
@@ -67,20 +74,23 @@ http {
 }`
 
 // peerHost is the hostname of the proxies that Fairlead does not configure.
-const peerHost = "localhost"
+const peerHost = "peer.example.com"
 
 // keyFiles holds the paths of a certificate and its key.
 type keyFiles struct{ certificate, key string }
 
-// tls compares the shared TLS listener with a handwritten Envoy, Traefik and nginx. All have one host
-// with an ECDSA certificate. Only nginx with its defaults writes an access log.
+// tls compares the shared TLS listener with a handwritten Envoy, Contour, Traefik and nginx. All have one host
+// with an ECDSA certificate. Only Contour and nginx with its defaults write an access log.
 func (b *bench) tls() {
 	b.start("tls")
 	b.startBackend(1)
 	must(b.addHTTPSHost(0))
-	host := hostname(routeName(0))
-	b.resolve(host, b.address().String())
-	own := &variant{url: httpsURL(host, httpsPort), host: host, process: b.envoy}
+	own := &variant{
+		url:     httpsURL(b.address().String(), httpsPort),
+		host:    hostname(routeName(0)),
+		process: b.envoy,
+		proxy:   b.Proxies[0].Process,
+	}
 
 	pair := value(newKeyPair(peerHost))
 	files := keyFiles{
@@ -90,36 +100,53 @@ func (b *bench) tls() {
 	byHand := b.startHandwrittenTLS(files)
 	peers := []*variant{
 		byHand,
+		b.startContourTLS(pair),
 		b.startTraefik("Traefik", 9002, files),
 		b.startTraefik("Traefik with fastProxy", 9004, files, "--experimental.fastProxy"),
 		b.startNginxProxy("nginx with its defaults", 9005, files, defaultNginx),
 		b.startNginxProxy("tuned nginx", 9003, files, tunedNginx),
 	}
 
-	own.compareWith(byHand, sharedTLSRateBounds)
-	b.sampleInRounds(append([]*variant{own}, peers...))
+	for _, protocol := range protocols {
+		variants := []*variant{own.overHTTPS(protocol)}
+		for _, peer := range peers {
+			variants = append(variants, peer.overHTTPS(protocol))
+		}
+		b.sampleInRounds(variants)
 
-	b.addRates("throughput: the shared TLS listener relative to "+byHand.name, own, byHand)
-	for _, peer := range peers {
-		name := "HTTPS requests per CPU second, relative to " + peer.name
-		b.addRatio(name, perSecond(own.costs[:b.rounds]), perSecond(peer.costs[:b.rounds]), "requests", report.Bounds{})
+		for i, peer := range variants[1:] {
+			var bounds report.Bounds
+			if peers[i] == byHand {
+				bounds = sharedTLSRateBounds
+			}
+			name := fmt.Sprintf("requests per CPU second over %s, relative to %s", protocol, peer.name)
+			b.addRatio(name, variants[0].rates, peer.rates, "requests", bounds)
+		}
 	}
 }
 
-func perSecond(microseconds []float64) (rates []float64) {
-	for _, cost := range microseconds {
-		rates = append(rates, 1e6/cost)
-	}
-	return rates
+func httpsURL(host string, port int) string {
+	return fmt.Sprintf("https://%s:%d/catalog/shoes?page=2", host, port)
 }
 
-func httpsURL(host string, port int) string { return fmt.Sprintf("https://%s:%d/", host, port) }
+// startContourTLS serves peerHost with the given data of a Secret.
+func (b *bench) startContourTLS(pair map[string][]byte) *variant {
+	must(testkit.Create(b.ctx, b.Hub.RESTConfig(), os.DirFS(binary("contour/crd"))))
+	b.addContourServices(1)
+	meta := metav1.ObjectMeta{Namespace: v1.NamespaceDefault, Name: "peer"}
+	must(b.Hub.API.Create(b.ctx, &v1.Secret{ObjectMeta: meta, Type: v1.SecretTypeTLS, Data: pair}))
+	must(b.apply(b.Hub, `{apiVersion: projectcontour.io/v1, kind: HTTPProxy, metadata: {name: peer},
+  spec: {virtualhost: {fqdn: %s, tls: {secretName: peer}}, routes: [{services: [{name: static-0, port: 80}]}]}}`, peerHost))
+
+	processes := b.runContour(b.Hub, "--envoy-service-https-address=127.0.0.1", "--envoy-service-https-port=9443")
+	return &variant{name: "Contour", url: httpsURL("127.0.0.1", 9443), host: peerHost, process: processes[1], proxy: processes[0]}
+}
 
 func (b *bench) startHandwrittenTLS(files keyFiles) *variant {
 	const port = 9001
 	config := strings.Replace(handwritten, "- filters:", fmt.Sprintf(envoyTLS, files.certificate, files.key), 1)
 	v := b.startHandwritten("Envoy by hand, with TLS", config, port, "", peerHost)
-	v.url = httpsURL(peerHost, port)
+	v.url = httpsURL("127.0.0.1", port)
 	return v
 }
 
@@ -132,7 +159,7 @@ func (b *bench) startTraefik(name string, port int, files keyFiles, flags ...str
 		"--providers.file.watch=false",
 		"--providers.file.filename="+b.write(id+".yaml", routes))
 	process := b.background(id, binary("traefik"), flags...)
-	return &variant{name: name, url: httpsURL(peerHost, port), host: peerHost, process: process}
+	return &variant{name: name, url: httpsURL("127.0.0.1", port), host: peerHost, process: process}
 }
 
 func (b *bench) startNginxProxy(name string, port int, files keyFiles, format string) *variant {
@@ -140,7 +167,7 @@ func (b *bench) startNginxProxy(name string, port int, files keyFiles, format st
 	servers := b.formatEndpoints("server %s:%d;")
 	config := fmt.Sprintf(format, filepath.Join(b.Dir, id), servers, port, files.certificate, files.key)
 	process := b.background(id, value(exec.LookPath("nginx")), "-e", "stderr", "-c", b.write(id+".conf", config))
-	return &variant{name: name, url: httpsURL(peerHost, port), host: peerHost, process: process}
+	return &variant{name: name, url: httpsURL("127.0.0.1", port), host: peerHost, process: process}
 }
 
 // formatEndpoints repeats format for the address of each Node and the first node port.

@@ -63,6 +63,7 @@ func (b *bench) scale() {
 	}
 	b.addMemory("Envoy", b.envoy, envoyHTTPMemoryBounds, "MiB", 1<<20)
 	b.addMemory("fairlead proxy", b.Proxies[0].Process, proxyMemoryBounds, "MB", 1e6)
+	b.saveProfile("scale", "heap?gc=1")
 }
 
 // settle waits until the previous change is complete: the processes that handle routes have used at
@@ -150,10 +151,7 @@ func (b *bench) awaitIngresses(from, to int) {
 // HTTPProxies are valid.
 func (b *bench) startContour() []*testkit.Process {
 	must(testkit.Create(b.ctx, b.Hub.RESTConfig(), os.DirFS(binary("contour/crd"))))
-	for i := range services {
-		must(b.apply(b.Hub, `{apiVersion: v1, kind: Service, metadata: {name: static-%d}, spec: {clusterIP: None, ports: [{port: 80}]}}`, i))
-	}
-	b.addContourEndpoints()
+	b.addContourServices(services)
 	createAll(0, b.routes, b.addHTTPProxy)
 	processes := b.runContour(b.Hub)
 	for i := range b.routes {
@@ -170,11 +168,13 @@ func (b *bench) startContour() []*testkit.Process {
 	return processes
 }
 
-func (b *bench) addContourEndpoints() {
+func (b *bench) addContourServices(count int) {
+	const service = `{apiVersion: v1, kind: Service, metadata: {name: static-%d}, spec: {clusterIP: None, ports: [{port: 80}]}}`
 	const slice = `{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice,
   metadata: {name: static-%d, labels: {kubernetes.io/service-name: static-%[1]d}},
   addressType: IPv4, ports: [{port: %d}], endpoints: [{addresses: [%s1]}, {addresses: [%[3]s2]}, {addresses: [%[3]s3]}]}`
-	for i := range services {
+	for i := range count {
+		must(b.apply(b.Hub, service, i))
 		must(b.apply(b.Hub, slice, i, firstNodePort+i, contourNodes))
 	}
 }

@@ -38,6 +38,9 @@ func (b *bench) start(part string, others ...string) {
 	if part == "noisy" || strings.HasPrefix(part, "buffers") {
 		o.Tenants = 2
 	}
+	if part == "idle" {
+		o.Dataplane = "nftables"
+	}
 	if b.dir != "" {
 		o.Dir = filepath.Join(b.dir, part)
 	}
@@ -50,11 +53,14 @@ func (b *bench) start(part string, others ...string) {
 	b.startOwnEnvoy(part)
 }
 
-// startOwnEnvoy starts the Envoy that the first proxy configures.
-func (b *bench) startOwnEnvoy(part string) {
+// ownBootstrap returns the configuration file for the Envoy that the first proxy configures.
+func (b *bench) ownBootstrap() string {
 	sockets := filepath.Join(b.RuntimeDir(b.Proxies[0].Name), "envoy")
 	shipped := value(os.ReadFile(filepath.Join(b.checkout, "config", "proxy-envoy", "envoy.json")))
-	bootstrap := b.write("envoy.json", strings.ReplaceAll(string(shipped), "/run/fairlead/envoy", sockets))
+	return b.write("envoy.json", strings.ReplaceAll(string(shipped), "/run/fairlead/envoy", sockets))
+}
+
+func (b *bench) startOwnEnvoy(part string) {
 	memory := envoyMemory
 	if strings.HasPrefix(part, "https") {
 		memory *= 16 // Otherwise the many updates of the setup would make the proxy delay the measured ones.
@@ -62,7 +68,7 @@ func (b *bench) startOwnEnvoy(part string) {
 	if strings.HasPrefix(part, "buffers") {
 		memory = buffersMemory
 	}
-	b.envoy = b.startEnvoy("envoy", bootstrap, "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memory)))
+	b.envoy = b.startEnvoy("envoy", b.ownBootstrap(), "--config-yaml", envoy.MemoryLimitOption(fmt.Sprint(memory)))
 }
 
 func (b *bench) stop() {
@@ -79,6 +85,16 @@ func cpuTime(p *testkit.Process) time.Duration {
 	var t unix.Timespec
 	must(unix.ClockGettime(int32(^p.PID()<<3|2), &t)) // the clock ID of clock_getcpuclockid(3)
 	return time.Duration(t.Nano())
+}
+
+// saveProfile keeps a profile of the first proxy if -dir is set. query follows /debug/pprof/ in its URL.
+func (b *bench) saveProfile(name, query string) {
+	if b.dir == "" {
+		return
+	}
+	response := value(http.Get(fmt.Sprintf("http://%s/debug/pprof/%s", b.Proxies[0].Debug, query)))
+	defer response.Body.Close()
+	b.write(name+".pprof", string(value(io.ReadAll(response.Body))))
 }
 
 func binary(name string) string { return filepath.Join(value(testkit.ModuleRoot()), "bin", name) }
@@ -195,7 +211,16 @@ func newClient(host string, keepAlive bool) *http.Client {
 
 // post returns the response body. It uses POST because net/http retries a GET.
 func post(ctx context.Context, c *http.Client, url, host string, headers ...string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader("x"))
+	return send(ctx, c, http.MethodPost, url, host, headers...)
+}
+
+// send returns the response body. Only a POST has a request body.
+func send(ctx context.Context, c *http.Client, method, url, host string, headers ...string) (string, error) {
+	var content io.Reader
+	if method == http.MethodPost {
+		content = strings.NewReader("x")
+	}
+	request, err := http.NewRequestWithContext(ctx, method, url, content)
 	if err != nil {
 		return "", err
 	}

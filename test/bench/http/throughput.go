@@ -3,10 +3,12 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/bench/stats"
@@ -73,14 +75,23 @@ func withFeatures(config string) string {
 // defaultAccessLog writes Envoy's default format.
 const defaultAccessLog = `{name: stdout, typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}}`
 
-var wrkResult = regexp.MustCompile(`(?s)(\d+) requests in.*Requests/sec:\s+(\S+)`)
+var (
+	wrkResult    = regexp.MustCompile(`(?s)(\d+) requests in.*Requests/sec:\s+(\S+)`)
+	h2loadResult = regexp.MustCompile(`(?s)finished in \S+, (\S+) req/s.* (\d+) succeeded, 0 failed, 0 errored.* 0 3xx, 0 4xx, 0 5xx`)
+)
 
 type variant struct {
 	name, url, host string
 	// headers holds lines to send besides Host.
 	headers []string
+	// http2 requires an HTTPS URL.
+	http2 bool
 	// process serves the requests. It is nil if its CPU time is not measured.
 	process *testkit.Process
+	// If proxy is set, its CPU time counts too.
+	proxy *testkit.Process
+	// ratePerCPU makes rates hold requests per CPU second instead.
+	ratePerCPU bool
 	// rates holds requests per second. costs holds the CPU time per request in microseconds, which
 	// other load on the machine affects less.
 	rates, costs []float64
@@ -121,29 +132,67 @@ func (b *bench) addCosts(name string, costs, baseline []float64) {
 	b.addRatio(name, costs, baseline, "µs per request", report.Bounds{})
 }
 
-// sample sends requests on 32 keep-alive connections for one second.
+// sample measures v for one second.
 func (b *bench) sample(v *variant) {
-	before := cpuTime(cmp.Or(v.process, b.envoy))
-	args := []string{"-t1", "-c32", "-d1s", "-H", "Host: " + v.host}
+	before := v.cpuTime()
+	requests, rate := b.sendLoad(v)
+	used := v.cpuTime() - before
+
+	if v.ratePerCPU {
+		rate = requests / used.Seconds()
+	}
+	v.rates = append(v.rates, rate)
+	if v.process != nil {
+		v.costs = append(v.costs, float64(used.Microseconds())/requests)
+	}
+}
+
+func (v *variant) cpuTime() (total time.Duration) {
+	for _, p := range []*testkit.Process{v.process, v.proxy} {
+		if p != nil {
+			total += cpuTime(p)
+		}
+	}
+	return total
+}
+
+// sendLoad keeps 32 requests in progress for one second. It returns their number and their rate.
+func (b *bench) sendLoad(v *variant) (requests, rate float64) {
+	var args []string
 	for _, header := range v.headers {
 		args = append(args, "-H", header)
 	}
-	out := b.output("wrk", append(args, v.url)...)
-	match := wrkResult.FindStringSubmatch(out)
-	if match == nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
+	number := func(text string) float64 { return value(strconv.ParseFloat(text, 64)) }
+
+	// wrk needs less CPU time than h2load, but it lacks HTTP/2 and cannot choose a TLS server name.
+	target := value(url.Parse(v.url))
+	if target.Scheme == "http" {
+		out := b.output("wrk", append(args, "-t1", "-c32", "-d1s", "-H", "Host: "+v.host, v.url)...)
+		match := wrkResult.FindStringSubmatch(out)
+		if match == nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
+			must(fmt.Errorf("requests to %s failed: %s", v.url, out))
+		}
+		return number(match[1]), number(match[2])
+	}
+
+	if v.http2 {
+		args = append(args, "--clients=4", "--max-concurrent-streams=8")
+	} else {
+		args = append(args, "--clients=32", "--h1")
+	}
+	out := b.output("h2load", append(args, "--duration=1", "--connect-to="+target.Host, "https://"+v.host+target.RequestURI())...)
+	match := h2loadResult.FindStringSubmatch(out)
+	if match == nil || v.http2 != strings.Contains(out, "Application protocol: h2") {
 		must(fmt.Errorf("requests to %s failed: %s", v.url, out))
 	}
-	v.rates = append(v.rates, value(strconv.ParseFloat(match[2], 64)))
-	if v.process != nil {
-		v.costs = append(v.costs, float64((cpuTime(v.process)-before).Microseconds())/value(strconv.ParseFloat(match[1], 64)))
-	}
+	return number(match[2]), number(match[1])
 }
 
 // sampleInRounds warms up the variants, and then samples them in turns.
 func (b *bench) sampleInRounds(variants []*variant) {
 	for _, v := range variants {
 		b.await(v.url, v.host, v.headers...)
-		b.sample(&variant{url: v.url, host: v.host, headers: v.headers, process: v.process})
+		b.sendLoad(v)
 	}
 	order := slices.Clone(variants)
 	for round := 0; report.NeedsRound(round, b.rounds, verdictsOf(variants)...); round++ {
@@ -205,10 +254,4 @@ func (b *bench) throughput() {
 func (b *bench) addRatio(name string, values, baseline []float64, unit string, bounds report.Bounds) {
 	details := fmt.Sprintf("%.0f against %.0f %s", stats.IntervalOf(values).Median, stats.IntervalOf(baseline).Median, unit)
 	b.results.AddRatio(name, stats.IntervalOf(stats.Ratios(values, baseline)), bounds, details)
-}
-
-// resolve adds host to /etc/hosts in this program's mount namespace. wrk takes the TLS server name
-// from the URL, and has no option to override the address.
-func (b *bench) resolve(host, address string) {
-	b.output("mount", "--bind", b.write("hosts", "127.0.0.1 localhost\n"+address+" "+host+"\n"), "/etc/hosts")
 }
