@@ -126,7 +126,7 @@ type hostFootprint struct {
 	// unlisted replaces rules for a host without a name or a listener. No other host inherits those, but
 	// a wildcard repeats them for the names with more labels than it matches.
 	unlisted  load
-	audiences map[scopedAudience]bool
+	audiences multiset[scopedAudience]
 	// originals lists the hosts of which this one is an alias.
 	originals []hostKey
 	// inherits is false if the host refuses all requests, so that it needs no other rules.
@@ -250,7 +250,7 @@ func (m *measurer) addUnlisted(f *footprint, route *lb.Route, ports Ports) {
 // host returns the entry for a hostname, and adds it if necessary.
 func (f *footprint) host(key hostKey) *hostFootprint {
 	if f.hosts[key] == nil {
-		f.hosts[key] = &hostFootprint{audiences: map[scopedAudience]bool{}}
+		f.hosts[key] = &hostFootprint{}
 	}
 	return f.hosts[key]
 }
@@ -290,9 +290,9 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 	unlisted := v.Name == "" && v.Listener == lb.ListenerID{}
 	for _, rule := range v.Rules {
 		c := m.rule(rule)
-		host.audiences[scopedAudience{c.audience, unlisted}] = true
+		host.audiences.add(scopedAudience{c.audience, unlisted}, 1)
 		if rule.AsksRequestHost() && key.isPattern && !unlisted { // Other hosts inherit a denial.
-			host.audiences[scopedAudience{nobody, unlisted}] = true
+			host.audiences.add(scopedAudience{nobody, unlisted}, 1)
 		}
 		f.slowestRewrite = max(f.slowestRewrite, c.rewrite)
 	}

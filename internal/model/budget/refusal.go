@@ -155,7 +155,7 @@ func (u unprotectedHosts) add(r refusal, tr *tracker) {
 	for key := range r.measurement.worstCase().hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
-			inUse := tr.rules[ancestor].plus(tr.unlisted[ancestor]) != (load{}) || len(tr.aliases[ancestor]) > 0
+			inUse := tr.rules[ancestor].plus(tr.unlisted[ancestor]) != (load{}) || !tr.aliases[ancestor].isEmpty()
 			if inUse && u.owners[ancestor] == u.owners[key] {
 				u.patterns[ancestor] = r.route.Name
 			}

@@ -40,7 +40,7 @@ func (t termination) bytes() int64 { return t.hosts * t.bytesPerHost }
 
 func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 	terminations := map[listenerKey]termination{}
-	loadBalancer := keyOf(route, "").parent
+	loadBalancer := keyOf(route, "").parent.Value()
 	for _, listener := range route.Listeners {
 		if listener.Passthrough && len(listener.Certificates) > 0 {
 			_, tls := ports.copies(listener.ListenerID)

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"strings"
 	"time"
+	"unique"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 )
@@ -19,7 +20,8 @@ type parent struct {
 
 // hostKey identifies a hostname or pattern on a LoadBalancer.
 type hostKey struct {
-	parent
+	// A handle keeps the keys small. Each host has one in several maps.
+	parent unique.Handle[parent]
 	// domain is the hostname, a wildcard without its "*", or "" for all hostnames.
 	domain    string
 	isPattern bool
@@ -28,7 +30,7 @@ type hostKey struct {
 func keyOf(route *lb.Route, hostname string) hostKey {
 	domain, isWildcard := strings.CutPrefix(hostname, "*")
 	return hostKey{
-		parent:    parent{route.Parent, route.LoadBalancer, route.Class},
+		parent:    unique.Make(parent{route.Parent, route.LoadBalancer, route.Class}),
 		domain:    domain,
 		isPattern: isWildcard || hostname == "",
 	}
@@ -61,22 +63,15 @@ func (k hostKey) lineage() iter.Seq[hostKey] {
 }
 
 // relation relates hosts to other values. It counts how many Routes establish each pair.
-type relation[T comparable] map[hostKey]map[T]int
+type relation[T comparable] map[hostKey]multiset[T]
 
 func (r relation[T]) add(from hostKey, to T, count int) {
-	related := r[from] // Hashing the keys takes most of the time of an admission.
-	if related == nil {
-		related = map[T]int{}
-		r[from] = related
-	}
-
-	if total := related[to] + count; total != 0 {
-		related[to] = total
-	} else {
-		delete(related, to)
-	}
-	if len(related) == 0 {
+	related := r[from]
+	related.add(to, count)
+	if related.isEmpty() {
 		delete(r, from)
+	} else {
+		r[from] = related
 	}
 }
 
@@ -210,7 +205,7 @@ func (tr *tracker) reserve(r reservation, sign int, affected map[hostKey]bool) {
 	tr.bytes += int64(sign) * r.bytes
 	if r.unlisted != (load{}) {
 		tr.unlisted.set(r.hostKey, tr.unlisted[r.hostKey].plus(r.unlisted.times(sign)))
-		for descendant := range tr.descendants[r.hostKey] {
+		for descendant := range tr.descendants[r.hostKey].all {
 			affected[descendant] = true
 		}
 	}
@@ -220,7 +215,7 @@ func (tr *tracker) declare(key hostKey, host *hostFootprint, sign int) {
 	tr.rules.set(key, tr.rules[key].plus(host.rules.times(sign)))
 	tr.unlisted.set(key, tr.unlisted[key].plus(host.unlisted.times(sign)))
 	tr.denials.set(key, tr.denials[key].plus(host.denials.times(sign)))
-	for a := range host.audiences {
+	for a := range host.audiences.all {
 		tr.audiences.add(key, a, sign)
 	}
 	if host.inherits {
@@ -246,14 +241,14 @@ func (tr *tracker) affectedBy(f *footprint) map[hostKey]bool {
 			sources[key] = true
 		}
 		if host.denials != (load{}) {
-			for alias := range tr.aliases[key] {
+			for alias := range tr.aliases[key].all {
 				sources[alias] = true
 			}
 		}
 	}
 
 	for source := range sources {
-		for descendant := range tr.descendants[source] {
+		for descendant := range tr.descendants[source].all {
 			affected[descendant] = true
 		}
 	}
@@ -263,7 +258,7 @@ func (tr *tracker) affectedBy(f *footprint) map[hostKey]bool {
 // mergedCost returns the cost of all rules and guards that a request for a host can meet. It ignores the
 // owners of wildcards, which only reduce inheritance.
 func (tr *tracker) mergedCost(key hostKey) cost {
-	if tr.descendants[key][key] == 0 {
+	if tr.descendants[key].count(key) == 0 {
 		return cost{}
 	}
 
@@ -297,7 +292,7 @@ func (tr *tracker) mergedCost(key hostKey) cost {
 // aliasDenials returns the denials that a host gets. It gets those of a wildcard once for each original.
 func (tr *tracker) aliasDenials(alias hostKey) load {
 	total := tr.ownDenials[alias].times(-1)
-	for original, count := range tr.originals[alias] {
+	for original, count := range tr.originals[alias].all {
 		total = total.plus(tr.denials[original].times(count))
 	}
 	return total
@@ -305,7 +300,7 @@ func (tr *tracker) aliasDenials(alias hostKey) load {
 
 // collectAudiences adds the audiences that descendant gets from ancestor, until there are two.
 func (tr *tracker) collectAudiences(audiences map[audience]bool, ancestor, descendant hostKey) {
-	for a := range tr.audiences[ancestor] {
+	for a := range tr.audiences[ancestor].all {
 		if len(audiences) > 1 {
 			return
 		}

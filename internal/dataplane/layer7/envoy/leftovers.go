@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
@@ -35,8 +36,14 @@ func loadLeftovers(path string) *leftovers {
 	return l
 }
 
-// subtract takes all of Envoy's samples, and returns the traffic of the current Routes.
+// subtract takes all of Envoy's samples, and returns the traffic of the current Routes. It does not modify samples.
 func (l *leftovers) subtract(samples []telemetry.Sample, routes map[lb.ObjectRef]bool) ([]telemetry.Sample, error) {
+	// There are four samples for each Route with traffic, so a needless copy would be a large part of the proxy's memory.
+	isLeftOver := func(sample telemetry.Sample) bool { return !routes[sample.Object] }
+	if len(l.counters) == 0 && !slices.ContainsFunc(samples, isLeftOver) {
+		return slices.Clip(samples), nil
+	}
+
 	current := make([]telemetry.Sample, 0, len(samples))
 	remaining := map[telemetry.Series]telemetry.Counters{}
 	for _, sample := range samples {
