@@ -69,7 +69,7 @@ func newFloodProtection(log *slog.Logger, main *layout, conns *connections, tabl
 	}
 }
 
-// step does the work that is due, given the current size of the conntrack table.
+// step does the work that is due, given the most conntrack entries that can be Fairlead's.
 func (p *floodProtection) step(config *lb.Config, entries int) error {
 	var flooded []lb.Socket
 	var countErr error

@@ -68,6 +68,8 @@ type limiter struct {
 	counted time.Time
 	took    time.Duration
 	lowest  int
+	// own bounds the part of the table that is Fairlead's.
+	own ownEntries
 	// heavy is the arbiter's last decision. blocked is the content of the sets, and nil until they are read.
 	heavy      blockList
 	blocked    map[blockKey]blocked
@@ -213,7 +215,32 @@ func (l *limiter) step() error {
 		return err
 	}
 	l.arbiter.terminator.reprobe(nil, time.Now(), &scanResult{})
-	return errors.Join(l.flood.step(config, entries), l.limitTenants(config, entries, capacity))
+	l.own.observe(entries)
+	return errors.Join(l.flood.step(config, l.own.atMost(entries)), l.limitTenants(config, entries, capacity))
+}
+
+// ownEntries estimates how many conntrack entries can be Fairlead's. Reading the size of the table is cheap, but a count
+// makes the kernel walk the entries of all programs. On a busy host, the size alone would always call for one.
+type ownEntries struct {
+	// counted is the result of the last count, if isCounted is true.
+	counted   int
+	isCounted bool
+	// These are the extremes of the table's size since just before that count.
+	smallest, largest int
+}
+
+func (o *ownEntries) observe(entries int) {
+	o.smallest = min(o.smallest, entries)
+	o.largest = max(o.largest, entries)
+}
+
+// atMost takes the size of the table. It assumes that any change of the size, even a decline, stands for new entries
+// of Fairlead. Those remain hidden only while other entries expire at the same rate, and at most until the periodic count.
+func (o *ownEntries) atMost(entries int) int {
+	if !o.isCounted {
+		return entries
+	}
+	return min(entries, o.counted+o.largest-o.smallest)
 }
 
 // limitTenants updates the tenants' usage, and blocks the heaviest users of those that are at their limit.
@@ -252,9 +279,10 @@ func isCrowded(entries, capacity int) bool { return entries >= dataplane.TenantS
 // pause returns the time from the last count to the next.
 func (l *limiter) pause(config *lb.Config, entries, capacity int) time.Duration {
 	ports := l.layout.sourcePorts
-	suspect := isCrowded(entries, capacity) || entries >= ports.limit()
+	own := l.own.atMost(entries)
+	suspect := isCrowded(entries, capacity) || own >= ports.limit()
 	for _, t := range config.Tenants {
-		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
+		suspect = suspect || own >= dataplane.ConnectionLimit(t.Limits, capacity)
 	}
 
 	// All new entries may have the same target port.
@@ -268,7 +296,7 @@ func (l *limiter) pause(config *lb.Config, entries, capacity int) time.Duration 
 		return evictionPauseFactor * l.took
 	case len(l.blocked) > 0, busiestPath >= ports.limit():
 		return blockedPauseFactor * l.took
-	case suspect:
+	case suspect, !l.own.isCounted && entries >= tunnelFloodHandshakes:
 		return suspectPauseFactor * l.took
 	}
 	return max(usageInterval, usagePauseFactor*l.took)
@@ -298,7 +326,7 @@ func (l *limiter) recount(config *lb.Config, entries, capacity int) error {
 	began := threadCPUTime()
 	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
 	tenants := l.table.tenantsByMark()
-	ports, err := l.count(tenants, capacity, isCrowded(entries, capacity))
+	ports, err := l.count(tenants, entries, capacity)
 	if err != nil {
 		return err
 	}
@@ -336,11 +364,13 @@ func (l *limiter) tableSize() (entries, capacity int, err error) {
 // count counts each tenant's open connections. Closed connections do not count, but their entries
 // take up space, so in a crowded table a tenant keeps only enough of them to fill a twentieth.
 // Incomplete handshakes do not count either, because anyone can forge them. floodProtection limits those.
-func (l *limiter) count(tenants map[mark]lb.TenantID, capacity int, crowded bool) (sourcePortCounter, error) {
+func (l *limiter) count(tenants map[mark]lb.TenantID, entries, capacity int) (sourcePortCounter, error) {
+	crowded := isCrowded(entries, capacity)
 	open, closed := map[lb.TenantID]int{}, map[lb.TenantID]int{}
-	var allOpen, allClosed int
+	var all, allOpen, allClosed int
 	ports := sourcePortCounter{}
 	err := dumpFlows(l.counts, markBase, markMask, func(f *flow) {
+		all++
 		ports.add(f)
 		switch id := tenants[f.mark.withoutState()]; {
 		case f.isHandshake():
@@ -357,6 +387,7 @@ func (l *limiter) count(tenants map[mark]lb.TenantID, capacity int, crowded bool
 		return nil, fmt.Errorf("listing conntrack entries: %w", err)
 	}
 
+	l.own = ownEntries{counted: all, isCounted: err == nil, smallest: entries, largest: entries}
 	l.lowest, _, err = l.tableSize()
 	// Other programs count for at most half of the table, so that a flood of the host's own addresses
 	// does not block every tenant.

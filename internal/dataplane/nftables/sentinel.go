@@ -18,6 +18,8 @@ const (
 	sentinelInterval = time.Second
 	// sentinelPauseFactor is the minimum pause between two checks, as a multiple of their CPU time.
 	sentinelPauseFactor = 100
+	// hostListInterval spaces out the lists of the host's addresses, which can include thousands of Fairlead's own.
+	hostListInterval = 15 * time.Second
 	// sentinelTimeout is the lifetime of a sentinel that is not renewed.
 	sentinelTimeout = 2 * time.Minute
 )
@@ -44,10 +46,11 @@ func newSentinelWatcher(log *slog.Logger, conn conntrackWriter) *sentinelWatcher
 }
 
 // run checks the sentinels of the flows that listFlows returns, until done is closed.
-func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func() (map[sentinel][]flow, error)) {
+func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func(*hostList) (map[sentinel][]flow, error)) {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
 	errorLog := rate.Sometimes{Interval: time.Minute}
+	var host hostList
 	pause := sentinelInterval
 	for {
 		select {
@@ -57,7 +60,7 @@ func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func() (map[sentin
 		}
 
 		began := threadCPUTime()
-		inUse, err := listFlows()
+		inUse, err := listFlows(&host)
 		if err == nil {
 			err = w.check(inUse)
 		}
@@ -98,7 +101,7 @@ func (w *sentinelWatcher) check(inUse map[sentinel][]flow) error {
 }
 
 // flowsBySentinel returns the UDP flows that kube-proxy on this host has bound to a Pod.
-func (d *Dataplane) flowsBySentinel() (map[sentinel][]flow, error) {
+func (d *Dataplane) flowsBySentinel(host *hostList) (map[sentinel][]flow, error) {
 	filter := protocolFilter(unix.IPPROTO_UDP)
 	filter.U32(ctaMark, uint32(markBase|markDelegated))
 	filter.U32(ctaMarkMask, uint32(markMask|markDelegated))
@@ -113,7 +116,11 @@ func (d *Dataplane) flowsBySentinel() (map[sentinel][]flow, error) {
 			flows[s] = append(flows[s], f.clone())
 		}
 	}
-	for f := range d.familiesWithUDP() {
+	families, err := d.familiesWithLocalUDP(host)
+	if err != nil {
+		return nil, err
+	}
+	for f := range families {
 		err := dumpFiltered(d.conns.flows, f.Family, filter, visit)
 		if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 			return nil, err
@@ -122,16 +129,65 @@ func (d *Dataplane) flowsBySentinel() (map[sentinel][]flow, error) {
 	return flows, nil
 }
 
-func (d *Dataplane) familiesWithUDP() map[*family]bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	families := map[*family]bool{}
-	for at := range d.model.sockets {
-		if at.Protocol == lb.UDP {
-			families[d.layout.familyOf(at.Address)] = true
+// hostList caches the host's addresses, except those that Fairlead added.
+type hostList struct {
+	addresses []netip.Addr
+	listed    time.Time
+}
+
+func (h *hostList) update(source *hostAddresses) error {
+	all, err := source.list()
+	if err != nil {
+		return err
+	}
+
+	*h = hostList{listed: time.Now()}
+	for a, assigned := range all {
+		if !assigned {
+			h.addresses = append(h.addresses, a)
 		}
 	}
-	return families
+	return nil
+}
+
+// familiesWithLocalUDP returns the families that have a UDP port with a target on this host. No other port can have
+// flows that need a sentinel, so most proxies never search the conntrack table for them.
+func (d *Dataplane) familiesWithLocalUDP(host *hostList) (map[*family]bool, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	tags := map[tag]bool{}
+	for at, s := range d.model.sockets {
+		if at.Protocol == lb.UDP && s.have != nil {
+			for _, b := range s.have.backends {
+				tags[b.tag] = true
+			}
+		}
+	}
+	if len(tags) == 0 {
+		return nil, nil
+	}
+	if time.Since(host.listed) >= hostListInterval {
+		if err := host.update(d.addresses); err != nil {
+			return nil, err
+		}
+	}
+
+	families := map[*family]bool{}
+	for _, sp := range d.model.slotTables.byMark {
+		if !tags[sp.tag] || sp.group == nil {
+			continue
+		}
+		delete(tags, sp.tag)
+		for _, a := range host.addresses {
+			_, isTarget := sp.group.addresses[a]
+			_, isDraining := d.drains.targets[drainingTargetKey{sp.tag, a}]
+			if isTarget || isDraining {
+				families[d.layout.familyOf(a)] = true
+			}
+		}
+	}
+	return families, nil
 }
 
 // client returns a source that makes both directions of the entry unique.
