@@ -62,6 +62,10 @@ func LiteralTemplate(text string) Template { return Template(strings.ReplaceAll(
 
 // Parts parses t. It returns an error for an unknown variable or a single dollar sign.
 func (t Template) Parts() ([]TemplatePart, error) {
+	if t != "" && !strings.Contains(string(t), "$") { // Authentication expands templates for each request.
+		return []TemplatePart{{Text: string(t)}}, nil
+	}
+
 	var parts []TemplatePart
 	for _, token := range templateToken.FindAllString(string(t), -1) {
 		switch {

@@ -76,6 +76,9 @@ type Checker struct {
 	// hashing has an element for each hash that is being computed.
 	hashing chan struct{}
 
+	policies settingsCache[Policy]
+	limits   settingsCache[Limits]
+
 	mu      sync.Mutex
 	tenants map[lb.TenantID]*tenant
 }
@@ -147,8 +150,12 @@ func (c *Checker) tenant(id lb.TenantID) *tenant {
 
 // Authenticate decides about a request. It denies the request if anything fails.
 func (c *Checker) Authenticate(ctx context.Context, p Policy, r Request) Decision {
-	ctx, cancel := context.WithTimeout(withUser(ctx, p.Route, r.Client), Timeout)
-	defer cancel()
+	ctx = withUser(ctx, p.Route, r.Client)
+	if p.External != nil { // A password has the shorter limit maxBudgetWait, and most need no timer at all.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, Timeout)
+		defer cancel()
+	}
 
 	config := c.config.Load().Config
 	check := &check{Request: r, policy: p, config: config, tenant: c.tenant(p.Tenant), log: c.log, listener: listenerAt(config, r.Local)}

@@ -52,7 +52,8 @@ func (c *check) send(request *http.Request, content []byte) (response *http.Resp
 
 	first := rand.IntN(len(backend.Endpoints))
 	for i := range min(maxAttempts, len(backend.Endpoints)) {
-		attempt := request.Clone(request.Context())
+		attempt := new(*request) // A Transport does not modify the headers, so the attempts can share them.
+		attempt.URL = new(*request.URL)
 		attempt.URL.Host = backend.Endpoints[(first+i)%len(backend.Endpoints)].String()
 		attempt.URL.Scheme = "http"
 		if backend.TLS {

@@ -1,6 +1,9 @@
 package access
 
-import "sync"
+import (
+	"encoding/json"
+	"sync"
+)
 
 // boundedCache is a map that is safe for concurrent use. The zero value is empty.
 type boundedCache[K comparable, V any] struct {
@@ -36,3 +39,30 @@ func (c *boundedCache[K, V]) clear() {
 	defer c.mu.Unlock()
 	c.entries = nil
 }
+
+// These bound a settingsCache to a few MiB. Larger settings are decoded for each request.
+const maxCachedSettings, maxCachedSettingsBytes = 1024, 2 << 10
+
+// settingsCache remembers the decoded forms of the JSON texts that a data plane sends with each request.
+type settingsCache[T any] struct{ decoded boundedCache[string, T] }
+
+func (c *settingsCache[T]) parse(text string) (T, error) {
+	if known, ok := c.decoded.get(text); ok {
+		return known, nil
+	}
+
+	var settings T
+	if err := json.Unmarshal([]byte(text), &settings); err != nil {
+		return settings, err
+	}
+	if len(text) <= maxCachedSettingsBytes {
+		c.decoded.put(text, settings, maxCachedSettings)
+	}
+	return settings, nil
+}
+
+// ParsePolicy decodes a Policy from JSON. Requests share the result, so it must not be modified.
+func (c *Checker) ParsePolicy(text string) (Policy, error) { return c.policies.parse(text) }
+
+// ParseLimits is like ParsePolicy.
+func (c *Checker) ParseLimits(text string) (Limits, error) { return c.limits.parse(text) }

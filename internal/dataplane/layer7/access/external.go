@@ -179,30 +179,45 @@ func parseURI(uri string) (*url.URL, error) {
 
 func (c *check) authenticatorHeader() (http.Header, error) {
 	auth := c.policy.External
-	header := http.Header{}
+	var header http.Header
 	if auth.Forward {
 		header = selectHeaders(c.Header, append([]string{"Authorization"}, auth.AllowedHeaders...)...)
 	} else {
+		header = make(http.Header, 2*len(c.Header))
 		maps.Copy(header, c.Header)
 	}
 
-	own := c.proxyHeaders()
+	var ruleNames []string
+	own := http.Header{}
 	for _, h := range auth.SetHeaders {
 		value, err := c.headerValue(h)
 		if err != nil {
 			return nil, err
 		}
-		own[h.Name] = value
+		ruleNames = append(ruleNames, h.Name)
+		own.Set(h.Name, value)
 	}
 
-	for _, name := range forgedHeaders(header, slices.Collect(maps.Keys(own)), nil) {
-		delete(header, name)
-	}
-	for name, value := range own {
-		if value != "" {
-			header.Set(name, value)
+	// The client's own values and spellings of the trusted headers must not remain.
+	var folded []byte
+	for name := range header {
+		folded = appendFolded(folded[:0], name)
+		if _, isTrusted := trustedNames[string(folded)]; isTrusted {
+			delete(header, name)
 		}
 	}
+	for _, name := range forgedHeaders(header, ruleNames, nil) {
+		delete(header, name)
+	}
+
+	c.setProxyHeaders(header)
+	for name, values := range own {
+		header[name] = values
+		if values[0] == "" {
+			delete(header, name)
+		}
+	}
+
 	if header.Get("User-Agent") == "" {
 		header.Set("User-Agent", "") // This omits Go's default.
 	}
@@ -210,8 +225,28 @@ func (c *check) authenticatorHeader() (http.Header, error) {
 	return header, nil
 }
 
-// proxyHeaders returns the headers that an authenticator can trust. An empty value removes the client's.
-func (c *check) proxyHeaders() map[string]string {
+// trustedNames maps the names of the headers that an authenticator can trust to their canonical forms. It must not be
+// modified.
+var trustedNames = func() map[string]string {
+	names := []string{"x-forwarded-method", "x-original-method", "x-auth-request-redirect"}
+	for _, h := range lb.ProxyHeaders() {
+		names = append(names, h.Name)
+	}
+
+	canonical := map[string]string{}
+	for _, name := range names {
+		canonical[name] = http.CanonicalHeaderKey(name)
+	}
+	return canonical
+}()
+
+// setProxyHeaders adds those of trustedNames that have a value for the request.
+func (c *check) setProxyHeaders(header http.Header) {
+	set := func(name, value string) {
+		if value != "" {
+			header[trustedNames[name]] = []string{value}
+		}
+	}
 	values := map[lb.HeaderValue]string{
 		lb.ValueClientAddress:    c.Client.String(),
 		lb.ValueHost:             c.Host,
@@ -220,20 +255,18 @@ func (c *check) proxyHeaders() map[string]string {
 		lb.ValueClaimedAddresses: strings.Join(c.Header.Values("X-Forwarded-For"), ","),
 		lb.ValueRequestID:        c.Header.Get("X-Request-Id"),
 	}
-	headers := map[string]string{"x-forwarded-method": "", "x-original-method": "", "x-auth-request-redirect": ""}
+
 	for _, h := range lb.ProxyHeaders() {
 		if strings.HasPrefix(h.Name, "ssl-client-") { // The data plane has already replaced the client's.
-			headers[h.Name] = c.Header.Get(h.Name)
-			continue
+			set(h.Name, c.Header.Get(trustedNames[h.Name]))
+		} else {
+			set(h.Name, values[h.Value])
 		}
-		headers[h.Name] = values[h.Value]
 	}
-
 	if auth := c.policy.External; !auth.Forward && !auth.GRPC {
-		headers["x-original-uri"] = c.URI
-		headers["x-original-url"] = c.Scheme + "://" + c.Host + c.URI
-		headers["x-original-method"] = c.Method
-		headers["x-auth-request-redirect"] = c.URI
+		set("x-original-uri", c.URI)
+		set("x-original-url", c.Scheme+"://"+c.Host+c.URI)
+		set("x-original-method", c.Method)
+		set("x-auth-request-redirect", c.URI)
 	}
-	return headers
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"errors"
 	"net/http"
 	"net/netip"
@@ -111,23 +112,40 @@ func hostname(host string) string {
 
 // foldName returns the form that the spellings of a header's name have in common for many backends.
 func foldName(name string) string {
-	return strings.Map(func(r rune) rune {
-		if strings.ContainsRune(lb.HyphenSubstitutes, r) {
-			return '-'
+	var buffer [64]byte
+	return string(appendFolded(buffer[:0], name))
+}
+
+// appendFolded is like foldName, but lets a loop over all headers reuse one buffer.
+func appendFolded(buffer []byte, name string) []byte {
+	for _, c := range []byte(name) {
+		switch {
+		case 'a' <= c && c <= 'z':
+		case 'A' <= c && c <= 'Z':
+			c += 'a' - 'A'
+		case strings.IndexByte(lb.HyphenSubstitutes, c) >= 0:
+			c = '-'
 		}
-		return r
-	}, strings.ToLower(name))
+		buffer = append(buffer, c)
+	}
+	return buffer
 }
 
 // forgedHeaders returns the headers of a client that are spellings of the trusted names, except for those
 // that replacements overwrites.
 func forgedHeaders(client http.Header, trusted []string, replacements http.Header) (names []string) {
-	folded := map[string]bool{}
-	for _, name := range trusted {
-		folded[foldName(name)] = true
+	if len(trusted) == 0 {
+		return nil
 	}
+	isTrusted := make(map[string]bool, len(trusted))
+	for _, name := range trusted {
+		isTrusted[foldName(name)] = true
+	}
+
+	var folded []byte
 	for name := range client {
-		if folded[foldName(name)] && replacements[name] == nil {
+		folded = appendFolded(folded[:0], name)
+		if isTrusted[string(folded)] && replacements[name] == nil {
 			names = append(names, name)
 		}
 	}
@@ -139,12 +157,14 @@ func removeConnectionHeaders(header http.Header) {
 	for _, name := range []string{
 		"Connection", "Content-Length", "Expect", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	} {
-		header.Del(name)
+		delete(header, name)
 	}
+
+	var folded []byte
 	for name := range header {
-		folded := foldName(name)
+		folded = appendFolded(folded[:0], name)
 		isPseudo := name == "" || name[0] == ':'
-		if isPseudo || strings.HasPrefix(folded, lb.EnvoyHeaderPrefix) || strings.HasPrefix(folded, lb.InternalHeaderPrefix) {
+		if isPseudo || bytes.HasPrefix(folded, []byte(lb.EnvoyHeaderPrefix)) || bytes.HasPrefix(folded, []byte(lb.InternalHeaderPrefix)) {
 			delete(header, name)
 		}
 	}
