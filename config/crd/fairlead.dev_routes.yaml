@@ -67,6 +67,30 @@ spec:
                 items:
                   description: RouteBackend is a port on a set of targets.
                   properties:
+                    balancing:
+                      description: |-
+                        balancing says how a proxy chooses a target for each request. It has no effect with nodePort, or on a rule
+                        whose affinity has a hashKey.
+                      properties:
+                        algorithm:
+                          description: |-
+                            algorithm defaults to LeastRequest, which avoids slow Pods. HTTP data planes other than Envoy always use
+                            RoundRobin.
+                          enum:
+                          - LeastRequest
+                          - RoundRobin
+                          type: string
+                        slowStart:
+                          description: slowStart is the time over which a new Pod's
+                            share of the requests grows from a tenth to a full one.
+                          maxLength: 32
+                          type: string
+                          x-kubernetes-validations:
+                          - message: slowStart must be a duration between 1s and 30m,
+                              such as 60s
+                            rule: duration(self) >= duration('1s') && duration(self)
+                              <= duration('30m')
+                      type: object
                     connectTimeout:
                       description: connectTimeout limits the time to connect to a
                         target. Defaults to 5s.

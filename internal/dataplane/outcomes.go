@@ -35,3 +35,9 @@ type DialCounter interface {
 	// about once per second, and is safe for concurrent use.
 	Dials() (map[PoolRef]Outcomes, error)
 }
+
+// EjectionReporter is implemented by data planes that stop using a target by themselves when its requests fail.
+type EjectionReporter interface {
+	// Ejections returns the ejected targets of each pool that has any. It is safe for concurrent use.
+	Ejections() map[PoolRef][]netip.AddrPort
+}

@@ -23,6 +23,8 @@ type Counters struct {
 	Requests [5]uint64 `json:"requests,omitzero"`
 	// BackendErrors counts the requests that failed because no backend answered them.
 	BackendErrors uint64 `json:"backendErrors,omitzero"`
+	// EjectedMilliseconds is the sum of the times for which targets were ejected.
+	EjectedMilliseconds uint64 `json:"ejectedMilliseconds,omitzero"`
 	// Latency counts requests by duration. Each request is in one bucket; see LatencyBounds.
 	Latency [LatencyBuckets]uint64 `json:"latency,omitzero"`
 	// LatencyMicroseconds is the sum of those durations.
@@ -44,6 +46,7 @@ type Counters struct {
 func combine(a, b Counters, f func(a, b uint64) uint64) Counters {
 	out := Counters{
 		BackendErrors:       f(a.BackendErrors, b.BackendErrors),
+		EjectedMilliseconds: f(a.EjectedMilliseconds, b.EjectedMilliseconds),
 		LatencyMicroseconds: f(a.LatencyMicroseconds, b.LatencyMicroseconds),
 		Connections:         f(a.Connections, b.Connections),
 		Rejections:          f(a.Rejections, b.Rejections),

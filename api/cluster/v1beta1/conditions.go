@@ -139,8 +139,8 @@ const (
 	// ReasonTunnelDown: a proxy reaches no connector of the cluster's tunnel; check the
 	// fairlead-connector Pods, and allow outbound UDP to the address that the message names.
 	ReasonTunnelDown = "TunnelDown"
-	// ReasonBackendFailing: a ready Pod, one port of a Service or one backend of a route is unreachable, while
-	// another works; check the Pods behind the target that the message names, and their NetworkPolicies.
+	// ReasonBackendFailing: a ready Pod, one port of a Service or one backend of a route is unreachable or ejected,
+	// while another works; check the Pods behind the target that the message names, and their NetworkPolicies.
 	ReasonBackendFailing = "BackendFailing"
 	// ReasonConnectionsBlocked: health checks pass, but connections fail through two proxies; allow clients
 	// from outside the cluster in the targets' NetworkPolicies and in firewalls.

@@ -5,7 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// RoutePolicy adds access restrictions, limits and affinity to the HTTP requests of Gateways, HTTPRoutes
+// RoutePolicy adds access restrictions, limits, affinity and balancing to the HTTP requests of Gateways, HTTPRoutes
 // and GRPCRoutes. Create it in the tenant cluster, in the namespace of its targets.
 //
 // +kubebuilder:object:root=true
@@ -44,6 +44,7 @@ type RoutePolicyList struct {
 // comes from the most specific policy that has it.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.noAuthRoutes) || self.targetRefs.all(t, t.kind == 'Gateway')",message="noAuthRoutes needs targets of the kind Gateway"
+// +kubebuilder:validation:XValidation:rule="!has(self.affinity) || !has(self.balancing)",message="affinity chooses the Pod itself, so it excludes balancing"
 type RoutePolicySpec struct {
 	// targetRefs lists the targets. If several policies have the same target, only the oldest applies to it.
 	// +kubebuilder:validation:MinItems=1
@@ -87,6 +88,10 @@ type RoutePolicySpec struct {
 	// affinity sends related requests to the same Pod. It needs a rule with one backend and Pod targets.
 	// +optional
 	Affinity *HashAffinity `json:"affinity,omitempty"`
+	// balancing says how requests are divided among the Pods of each backend. It needs Pod targets, and has no
+	// effect on a rule with affinity.
+	// +optional
+	Balancing *fairleadv1.Balancing `json:"balancing,omitempty"`
 	// compression compresses text responses for the clients that accept it.
 	// +optional
 	Compression *fairleadv1.Compression `json:"compression,omitempty"`

@@ -315,6 +315,11 @@ func (in *RoutePolicySpec) DeepCopyInto(out *RoutePolicySpec) {
 		*out = new(HashAffinity)
 		**out = **in
 	}
+	if in.Balancing != nil {
+		in, out := &in.Balancing, &out.Balancing
+		*out = new(fairleadv1alpha1.Balancing)
+		(*in).DeepCopyInto(*out)
+	}
 	if in.Compression != nil {
 		in, out := &in.Compression, &out.Compression
 		*out = new(fairleadv1alpha1.Compression)

@@ -33,7 +33,7 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          RoutePolicy adds access restrictions, limits and affinity to the HTTP requests of Gateways, HTTPRoutes
+          RoutePolicy adds access restrictions, limits, affinity and balancing to the HTTP requests of Gateways, HTTPRoutes
           and GRPCRoutes. Create it in the tenant cluster, in the namespace of its targets.
         properties:
           apiVersion:
@@ -80,6 +80,30 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: atomic
+              balancing:
+                description: |-
+                  balancing says how requests are divided among the Pods of each backend. It needs Pod targets, and has no
+                  effect on a rule with affinity.
+                properties:
+                  algorithm:
+                    description: |-
+                      algorithm defaults to LeastRequest, which avoids slow Pods. HTTP data planes other than Envoy always use
+                      RoundRobin.
+                    enum:
+                    - LeastRequest
+                    - RoundRobin
+                    type: string
+                  slowStart:
+                    description: slowStart is the time over which a new Pod's share
+                      of the requests grows from a tenth to a full one.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: slowStart must be a duration between 1s and 30m, such
+                        as 60s
+                      rule: duration(self) >= duration('1s') && duration(self) <=
+                        duration('30m')
+                type: object
               basicAuth:
                 description: basicAuth requires a user name and password. Other requests
                   get status 401.
@@ -350,6 +374,8 @@ spec:
             x-kubernetes-validations:
             - message: noAuthRoutes needs targets of the kind Gateway
               rule: '!has(self.noAuthRoutes) || self.targetRefs.all(t, t.kind == ''Gateway'')'
+            - message: affinity chooses the Pod itself, so it excludes balancing
+              rule: '!has(self.affinity) || !has(self.balancing)'
           status:
             default:
               observedGeneration: -1

@@ -26,7 +26,7 @@ const (
 	useTimeouts    = "use timeouts in the rules"
 	useTLSOption   = "in tls.options of the listeners, set fairlead.dev/"
 	reviewPatch    = "if it sets an internal address or source ranges, use the Gateway's annotations"
-	useAffinity    = "for consistent hashing, use affinity in a RoutePolicy"
+	useAffinity    = "use balancing or affinity in a RoutePolicy"
 )
 
 // Kinds returns the known kinds. Unless one is Referenced, config/rbac/ingress must allow listing it.

@@ -12,6 +12,7 @@ import (
 var (
 	affinityPattern     = regexp.MustCompile(`^cookie$`)
 	affinityModePattern = regexp.MustCompile(`^(balanced|persistent)$`)
+	loadBalancePattern  = regexp.MustCompile(`^(round_robin|ewma)$`)
 	cookieNamePattern   = regexp.MustCompile(`^[\w.-]{1,128}$`)
 	cookiePathPattern   = regexp.MustCompile(`^/[\w./~%-]{0,1000}$`)
 	cookieDomainPattern = regexp.MustCompile(`^[A-Za-z0-9.-]{1,253}$`)
@@ -37,6 +38,16 @@ func (p *parser) parseAffinity() {
 		p.reject("upstream-hash-by", "is too long; shorten it")
 	default:
 		p.rule.Affinity = &v1alpha1.Affinity{HashKey: template}
+	}
+}
+
+// parseBalancing turns ewma, which prefers the Pods that have recently answered quickly, into its closest equivalent.
+func (p *parser) parseBalancing() {
+	switch p.takeText("load-balance", loadBalancePattern, "round_robin or ewma") {
+	case "round_robin":
+		p.balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingRoundRobin}
+	case "ewma":
+		p.balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingLeastRequest}
 	}
 }
 

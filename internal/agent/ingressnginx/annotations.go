@@ -53,9 +53,10 @@ type settings struct {
 	// lostDenial is true if the server snippet denies paths that no rule can match.
 	lostDenial bool
 
-	// protocol and connectTimeout apply to all backends. Their zero values select the defaults.
+	// protocol, connectTimeout and balancing apply to all backends. Their zero values select the defaults.
 	protocol       v1alpha1.BackendProtocol
 	connectTimeout *metav1.Duration
+	balancing      *v1alpha1.Balancing
 
 	// auth and proxySSL refer to other objects. backendTLS is the result of proxySSL; see usePrepared.
 	auth       authSettings
@@ -169,6 +170,7 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	p.parseAuthCA(authCASecret(annotations))
 	p.applyClass(class)
 	p.parseAffinity()
+	p.parseBalancing()
 	p.parseBackendTLS()
 	p.parseCanary()
 	p.parseDenyList()

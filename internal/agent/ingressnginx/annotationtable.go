@@ -75,6 +75,11 @@ var annotationTable = []annotationRow{
 	},
 	{
 		class: annotationSupported,
+		names: []string{"load-balance"},
+		note:  "`round_robin`, or `ewma` for least request; both need [Pod targets](../guides/balancing.md)",
+	},
+	{
+		class: annotationSupported,
 		names: []string{"ssl-ciphers"},
 		note:  "[names of cipher suites](tls.md#ssl-ciphers), without keywords such as `HIGH`",
 	},
@@ -355,13 +360,6 @@ var annotationTable = []annotationRow{
 		remedy:         "use limit-connections or limit-rps instead",
 		needs:          "limit-rate",
 		harmlessValues: []string{"0"},
-	},
-	{
-		class:          annotationChangesBehavior,
-		names:          []string{"load-balance"},
-		note:           "the proxies use their own algorithm",
-		remedy:         "remove it, and use upstream-hash-by if requests must stay with a Pod",
-		harmlessValues: []string{"round_robin"},
 	},
 	{
 		class:  annotationChangesBehavior,

@@ -306,6 +306,13 @@ var differenceTable = []Difference{
 		Fairlead: "needs [Pod targets](ingress.md#affinity)",
 	},
 	{
+		ID:       "balancing",
+		Section:  "ingresses",
+		Title:    "The choice of a Pod, without `load-balance` or with `ewma`",
+		Nginx:    "round robin, or by recent response times",
+		Fairlead: "[least request](../guides/balancing.md) with Pod targets; kube-proxy chooses behind a node port",
+	},
+	{
 		ID:       "auth-cache",
 		Section:  "ingresses",
 		Title:    "Answers of `auth-url`",

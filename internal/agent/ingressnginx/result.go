@@ -48,6 +48,7 @@ func Translate(in Input) *Result {
 func (r *Result) ConfigureBackend(backend *v1alpha1.RouteBackend) {
 	t := r.translation
 	backend.ConnectTimeout = t.connectTimeout
+	backend.Balancing = t.balancing
 	if t.protocol != "" {
 		backend.Protocol = t.protocol
 	}

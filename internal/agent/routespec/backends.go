@@ -39,8 +39,8 @@ func Destinations(rule *v1alpha1.RouteRule) (names []string) {
 	return names
 }
 
-// referencedBackends returns the names of all backends that hosts refer to.
-func referencedBackends(hosts []v1alpha1.VirtualHost) sets.Set[string] {
+// ReferencedBackends returns the names of all backends that hosts refer to.
+func ReferencedBackends(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 	names := sets.New[string]()
 	for _, host := range hosts {
 		for _, share := range host.Passthrough {
@@ -72,4 +72,10 @@ func findBackend(spec *v1alpha1.RouteSpec, name string) (_ v1alpha1.RouteBackend
 		}
 	}
 	return v1alpha1.RouteBackend{}, false
+}
+
+// AvoidsBusyPods reports whether balancing, which may be nil, asks for more than the even division that a node port
+// approximates.
+func AvoidsBusyPods(balancing *v1alpha1.Balancing) bool {
+	return balancing != nil && (balancing.Algorithm != v1alpha1.BalancingRoundRobin || balancing.SlowStart != nil)
 }

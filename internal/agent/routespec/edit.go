@@ -381,7 +381,7 @@ func (c *comparison) keepBackends(out *v1alpha1.RouteSpec) {
 		c.tightens = true
 	}
 
-	referenced := referencedBackends(out.VirtualHosts)
+	referenced := ReferencedBackends(out.VirtualHosts)
 	for _, backend := range c.current.Backends {
 		if _, wanted := findBackend(c.desired, backend.Name); wanted && referenced.Has(backend.Name) {
 			out.Backends = append(out.Backends, backend)

@@ -196,7 +196,7 @@ func harmlessFields() (paths []string) {
 	share := []string{"Weight", "Priority", "RequestHeaders", "ResponseHeaders"}
 	for parent, names := range map[string][]string{
 		"":                          {"Precedence", "UnlistedHosts"},
-		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout", "SkipProbes"},
+		"Backends.":                 {"Selector", "Port", "IPFamily", "Protocol", "ServerName", "NodePort", "ConnectTimeout", "Balancing", "SkipProbes"},
 		"VirtualHosts.":             {"Owner", "Certificate", "CertificateIsFallback", "ExpectsDefaultCertificate", "StrictTransportSecurity"},
 		"VirtualHosts.Passthrough.": share,
 		"VirtualHosts.Rules.Split.": share,

@@ -12,6 +12,7 @@ import (
 type descriptions struct {
 	up, missingProxies, overflowObjects            *prometheus.Desc
 	requests, duration, backendErrors, httpBytes   *prometheus.Desc
+	ejected                                        *prometheus.Desc
 	connections, rejections, networkBytes, packets *prometheus.Desc
 }
 
@@ -27,6 +28,7 @@ func newDescriptions() descriptions {
 		requests:        ofObject("fairlead_http_requests_total", "HTTP requests, by class of status code.", "code"),
 		duration:        ofObject("fairlead_http_request_duration_seconds", "Time from the start of a request to the end of its response."),
 		backendErrors:   ofObject("fairlead_http_backend_errors_total", "HTTP requests that failed because no backend answered."),
+		ejected:         ofObject("fairlead_http_ejected_seconds_total", "Time for which Pods were ejected, summed over Pods and proxies."),
 		httpBytes:       ofObject("fairlead_http_bytes_total", "Bytes received from and sent to HTTP clients.", "direction"),
 		connections:     ofObject("fairlead_connections_total", "New connections and UDP flows, including rejected ones."),
 		rejections:      ofObject("fairlead_connections_rejected_total", "Connections and UDP flows that a proxy refused or could not forward."),
@@ -48,6 +50,7 @@ func (d descriptions) collect(out chan<- prometheus.Metric, object telemetry.Obj
 			counter(d.requests, requests, strconv.Itoa(i+1)+"xx")
 		}
 		counter(d.backendErrors, c.BackendErrors)
+		out <- prometheus.MustNewConstMetric(d.ejected, prometheus.CounterValue, float64(c.EjectedMilliseconds)/1000, labels...)
 		out <- d.histogram(c, labels)
 	}
 	if !kind.HTTP || c.Connections > 0 { // An Ingress has connections with TLS passthrough.

@@ -1,10 +1,12 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -121,6 +123,12 @@ func describePolicy(spec *policyv1.RoutePolicySpec) string {
 	}
 	if spec.Affinity != nil {
 		settings = append(settings, "affinity by "+spec.Affinity.HashKey)
+	}
+	if balancing := spec.Balancing; balancing != nil {
+		settings = append(settings, "balancing by "+string(cmp.Or(balancing.Algorithm, v1alpha1.BalancingLeastRequest)))
+		if balancing.SlowStart != nil {
+			settings = append(settings, "a slow start of "+balancing.SlowStart.Duration.String())
+		}
 	}
 	if spec.Compression != nil {
 		settings = append(settings, "compression")

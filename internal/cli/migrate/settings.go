@@ -173,7 +173,7 @@ func (c *class) translateProxying() {
 	for _, key := range []string{"proxy-connect-timeout", "proxy-next-upstream-tries"} {
 		c.translate(key, setDefault(key, c.number(key)))
 	}
-	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path"} {
+	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path", "load-balance"} {
 		c.translate(key, setDefault(key, value(key)))
 	}
 

@@ -113,10 +113,6 @@ var unsupportedKeys = []unsupported{
 		advice:   "use certificates that do not require OCSP stapling",
 	},
 	{
-		defaults: map[string]string{"load-balance": "round_robin"},
-		advice:   "watch the load of the backends after the move",
-	},
-	{
 		defaults: map[string]string{"enable-opentelemetry": "false", "enable-opentracing": "false"},
 		advice:   "start traces in the application",
 	},

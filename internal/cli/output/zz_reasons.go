@@ -40,7 +40,7 @@ func reasonText(reason string) string {
 	case "BGPSessionDown":
 		return "A BGP session is not established; compare the password and AS numbers in the ProxyPool with the router's configuration."
 	case "BackendFailing":
-		return "A ready Pod, one port of a Service or one backend of a route is unreachable, while another works; check the Pods behind the target that the message names, and their NetworkPolicies."
+		return "A ready Pod, one port of a Service or one backend of a route is unreachable or ejected, while another works; check the Pods behind the target that the message names, and their NetworkPolicies."
 	case "BackendMissing":
 		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
 	case "CheckpointWriteFailed":

@@ -28,9 +28,12 @@ type admission struct {
 	// round counts the calls of decide. firstSeen holds the round in which each connection appeared.
 	round     int
 	firstSeen map[connection]int
-	// load and usage are from the last round.
-	load  Load
-	usage map[lb.TenantID]dataplane.Usage
+	// skippedRounds is true if the caller has skipped some since the last one.
+	skippedRounds bool
+	// quotas, load and usage are from the last round.
+	quotas map[lb.TenantID]lb.Limits
+	load   Load
+	usage  map[lb.TenantID]dataplane.Usage
 }
 
 // verdict is the result of one round.
@@ -68,6 +71,10 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
 		share := max(dataplane.TenantShare(available, usedByAll-used(id)), capacity/100)
+		// After skipped rounds, the connections that seem new may be much older than a lower quota.
+		if a.skippedRounds && !a.knowsQuota(id, quota) {
+			a.admit(remaining)
+		}
 		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), remaining, load.Tenants[id])
 	}
 
@@ -75,6 +82,8 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 	sharedBudget := max(dataplane.TenantShare(capacity, onOwnListeners), capacity/2)
 	a.limitClients(&v, open[sharedListener], sharedBudget)
 
+	a.skippedRounds = false
+	a.quotas = quotas
 	a.load = load
 	a.usage = v.usage
 	return v
@@ -90,6 +99,19 @@ func (l Load) measuredCapacity(used int) int {
 		return math.MaxInt
 	}
 	return used + l.Capacity*max(usablePercent-l.MemoryPercent, 0)/100
+}
+
+// knowsQuota reports whether the last round has applied a tenant's quota.
+func (a *admission) knowsQuota(id lb.TenantID, quota lb.Limits) bool {
+	previous, known := a.quotas[id]
+	return known && previous.Connections == quota.Connections
+}
+
+// admit makes connections count as older than this round.
+func (a *admission) admit(connections []connection) {
+	for _, c := range connections {
+		a.firstSeen[c] = min(a.firstSeen[c], a.round-1)
+	}
 }
 
 // record starts a round.

@@ -178,13 +178,10 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	socketBytes := max(visible+b.lingeringBytes(now), load.SocketBytes)
 	v.memoryPercent = int(100 * (heap + socketBytes) / load.MemoryLimit)
 
-	// The kernel starts to restrict all sockets of the host at two thirds of its limit.
-	hostBudget := b.hostLimit * bufferPercent / 100
-	isGrowing := load.MemoryPercent >= b.heapPercent+growthPercent
-	b.heapPercent = load.MemoryPercent
-	if isGrowing || socketBytes > min(percentOfLimit(reportSocketPercent), hostBudget/2) || v.memoryPercent > reportPercent {
+	if b.needsReports(load, socketBytes) {
 		b.reportUntil = now.Add(reportTime)
 	}
+	b.heapPercent = load.MemoryPercent
 	v.report = now.Before(b.reportUntil)
 
 	hasHiddenMemory := load.SocketBytes-visible > percentOfLimit(hiddenPercent)
@@ -199,7 +196,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	}
 	budget := max(percentOfLimit(bufferPercent)-max(otherHeap, 0), percentOfLimit(minBufferPercent))
 
-	v.ended = heaviestTransfers(transfers, min(budget, hostBudget))
+	v.ended = heaviestTransfers(transfers, min(budget, b.hostBudget()))
 	for _, t := range v.ended {
 		b.lastReset[t.tenant] = now
 		for _, c := range t.resets {
@@ -217,6 +214,18 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 		}
 	}
 	return v
+}
+
+// hostBudget returns the bytes that sockets may hold. The kernel starts to restrict all sockets of the host at two thirds
+// of its limit.
+func (b *bufferLimiter) hostBudget() int64 { return b.hostLimit * bufferPercent / 100 }
+
+// needsReports reports whether memory may soon be short, given the bytes that the Server's sockets hold.
+func (b *bufferLimiter) needsReports(load Load, socketBytes int64) bool {
+	isGrowing := load.MemoryPercent >= b.heapPercent+growthPercent
+	hasFullSockets := socketBytes > min(load.MemoryLimit*reportSocketPercent/100, b.hostBudget()/2)
+	totalPercent := load.MemoryPercent + int(100*socketBytes/load.MemoryLimit)
+	return isGrowing || hasFullSockets || totalPercent > reportPercent
 }
 
 // lingeringBytes returns the memory of the reset sockets that the Server probably has not closed yet.

@@ -65,6 +65,8 @@ type Load struct {
 	ResidentHeap int64
 	// SocketBytes is the socket memory that counts toward the limit, rounded down, or 0 if unknown.
 	SocketBytes int64
+	// Connections counts the client connections of all listeners. It is known if MemoryLimit is.
+	Connections int
 	Tenants     map[lb.TenantID]TenantLoad
 }
 
@@ -181,6 +183,7 @@ type limiters struct {
 	requests    *requestLimiter
 	// load is the Server's last answer.
 	load     Load
+	listings listingPacer
 	resetLog rate.Sometimes
 }
 
@@ -227,6 +230,11 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 		l.load = load
 	}
 	load = l.load
+	if answered && l.canSkipRound(settings, time.Now()) {
+		l.connections.skippedRounds = true
+		l.buffers.heapPercent = load.MemoryPercent
+		return nil
+	}
 
 	// A request that is reported before the sockets are listed cannot have sockets that are newer than the list.
 	reporter, limitsBuffers := d.o.Server.(RequestReporter)
@@ -239,12 +247,15 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	if limitsBuffers {
 		known.endpoints = settings.endpoints()
 	}
+	began := time.Now()
 	sockets, err := listSockets(bufferingStates|listenState, known.includes)
 	if err != nil {
 		return err
 	}
+	l.listings = listingPacer{next: began.Add(min(quietPauseFactor*time.Since(began), maxQuietPause))}
 
 	var buffers bufferVerdict
+	var reports bool
 	if limitsBuffers && load.MemoryLimit > 0 {
 		own := known.ofServer(sockets)
 		buffers = l.buffers.decide(load, own, requests, time.Now())
@@ -255,7 +266,8 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 		for _, r := range d.heavyRequests(l, settings, own, requests) {
 			buffers.resets[r.clientSide()] = true
 		}
-		reporter.ReportLongRequests(buffers.report || inspects)
+		reports = buffers.report || inspects
+		reporter.ReportLongRequests(reports)
 	}
 
 	l.connections.trusted = settings.trusted
@@ -276,7 +288,9 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 		verdict.refusals[id] = refusal
 	}
 	settings.keepSharedListenersOpen(verdict.refusals)
-	return d.refuse(ctx, verdict.refusals)
+	err = d.refuse(ctx, verdict.refusals)
+	l.listings.wasQuiet = err == nil && len(verdict.refusals)+len(verdict.resets) == 0 && !reports
+	return err
 }
 
 // heavyRequests returns the requests of the clients that must make room at a tenant's limit, and reports them.

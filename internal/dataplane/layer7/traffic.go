@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
 
 	"golang.org/x/time/rate"
 
@@ -28,6 +29,15 @@ func (d *Dataplane) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
 		return nil, nil
 	}
 	return counter.Dials()
+}
+
+// Ejections implements dataplane.EjectionReporter. It returns no pools if the Server ejects nothing.
+func (d *Dataplane) Ejections() map[dataplane.PoolRef][]netip.AddrPort {
+	reporter, ok := d.o.Server.(dataplane.EjectionReporter)
+	if !ok {
+		return nil
+	}
+	return reporter.Ejections()
 }
 
 // SetLogged implements telemetry.LogSource.

@@ -46,6 +46,7 @@ const (
 	FeatureTemplates
 	FeatureResponseRewrites
 	FeatureBackendServerName
+	FeatureSlowStart
 
 	// AllFeatures is for tests. A data plane must not declare it.
 	AllFeatures Features = 1<<iota - 1
@@ -171,7 +172,7 @@ var featureTable = []feature{{
 }, {
 	id: FeatureAffinity, kind: actionFeature, name: "session affinity",
 	rule:    func(r *Rule) bool { return r.Affinity != nil },
-	backend: func(b *Backend) bool { return b.Affinity },
+	backend: func(b *Backend) bool { return b.Affinity || b.Hashed },
 }, {
 	id: FeatureRetries, kind: actionFeature, name: "retry settings",
 	rule:    func(r *Rule) bool { return r.Retry != nil },
@@ -185,6 +186,9 @@ var featureTable = []feature{{
 }, {
 	id: FeatureBackendServerName, kind: actionFeature, name: "server names for backends",
 	backend: func(b *Backend) bool { return b.ServerName != "" },
+}, {
+	id: FeatureSlowStart, kind: actionFeature, name: "slow starts",
+	backend: func(b *Backend) bool { return b.SlowStart > 0 },
 }}
 
 func usesHeaderTemplates(r *Rule) bool {

@@ -54,7 +54,7 @@ func TestEveryOptionalFieldNeedsAFeature(t *testing.T) {
 		"RedirectToHTTPS", "Backend", "BufferBody")
 	checkFieldsNeedFeatures(t, VirtualHost{Name: "*.example.com"}, (*VirtualHost).Features,
 		"Name", "Certificate", "CertificateIsFallback", "AliasOf", "Owner", "HSTS")
-	checkFieldsNeedFeatures(t, Backend{}, (*Backend).Features, "NodePort", "ConnectTimeout")
+	checkFieldsNeedFeatures(t, Backend{}, (*Backend).Features, "NodePort", "ConnectTimeout", "RoundRobin")
 }
 
 func TestFeatureTableListsEveryFeature(t *testing.T) {

@@ -45,8 +45,15 @@ type Backend struct {
 	// NodePort is true if the targets forward each connection to a Pod of their choice.
 	NodePort       bool
 	ConnectTimeout time.Duration
+	// RoundRobin sends requests to the endpoints in turn. Otherwise, a data plane that can prefers those with
+	// few requests in progress.
+	RoundRobin bool
+	// SlowStart is the time over which a new endpoint's share grows to a full one, or 0.
+	SlowStart time.Duration
 	// Affinity and RuleRetries are true if a rule with an Affinity or a Retry uses the backend.
 	Affinity, RuleRetries bool
+	// Hashed is true if that Affinity has a HashKey. It overrides RoundRobin and SlowStart.
+	Hashed bool
 	// HTTP1Upgrades is true if a rule with that field uses the backend.
 	HTTP1Upgrades bool
 }

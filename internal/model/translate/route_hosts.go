@@ -73,7 +73,7 @@ func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 		c.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has invalid TLS settings: %v", in.Name, err)
 		return
 	}
-	c.out.Backends[RoutePool(c.in, in.Name)] = lb.Backend{
+	backend := lb.Backend{
 		HTTP2:          in.Protocol == v1alpha1.BackendHTTP2 || in.Protocol == v1alpha1.BackendHTTP2TLS,
 		TLS:            usesTLS(in.Protocol) || verify != nil,
 		Verify:         verify,
@@ -81,6 +81,11 @@ func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 		NodePort:       in.NodePort,
 		ConnectTimeout: firstDuration(defaultConnectTimeout, in.ConnectTimeout),
 	}
+	if in.Balancing != nil && !in.NodePort {
+		backend.RoundRobin = in.Balancing.Algorithm == v1alpha1.BalancingRoundRobin
+		backend.SlowStart = firstDuration(0, in.Balancing.SlowStart)
+	}
+	c.out.Backends[RoutePool(c.in, in.Name)] = backend
 }
 
 // addUnlistedHosts must run after addVirtualHost. in can be nil.

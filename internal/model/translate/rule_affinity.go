@@ -95,6 +95,7 @@ func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 			return errAffinityThroughNodePort
 		}
 		backend.Affinity = backend.Affinity || rule.Affinity != nil
+		backend.Hashed = backend.Hashed || rule.Affinity != nil && rule.Affinity.HashKey != ""
 		backend.RuleRetries = backend.RuleRetries || rule.Retry != nil
 		backend.HTTP1Upgrades = backend.HTTP1Upgrades || rule.HTTP1Upgrades
 		c.out.Backends[id.Pool] = backend

@@ -64,6 +64,7 @@ type Evidence struct {
 	Targets    dataplane.TargetMonitor
 	Handshakes dataplane.HandshakeCounter
 	Dials      dataplane.DialCounter
+	Ejections  dataplane.EjectionReporter
 	Limits     dataplane.Limiter
 	Shortages  dataplane.ShortageReporter
 }
@@ -74,6 +75,7 @@ func EvidenceOf(d dataplane.Dataplane) (e Evidence) {
 	e.Targets, _ = d.(dataplane.TargetMonitor)
 	e.Handshakes, _ = d.(dataplane.HandshakeCounter)
 	e.Dials, _ = d.(dataplane.DialCounter)
+	e.Ejections, _ = d.(dataplane.EjectionReporter)
 	e.Limits, _ = d.(dataplane.Limiter)
 	e.Shortages, _ = d.(dataplane.ShortageReporter)
 	return e

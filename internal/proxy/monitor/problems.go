@@ -89,6 +89,7 @@ func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 	}
 
 	m.diagnosis.checkHealth(now)
+	m.checkEjections(now)
 	m.surveyTargets(now)
 	m.checkReturnPaths()
 	return m.diagnosis.problems(m.options.Name, slowed)
@@ -148,6 +149,17 @@ func (d *diagnosis) checkHealth(now time.Time) {
 		case !s.hasUncheckedPort():
 			s.pass()
 		}
+	}
+}
+
+func (m *Monitor) checkEjections(now time.Time) {
+	reporter := m.options.HTTP.Ejections
+	if reporter == nil {
+		return
+	}
+	ejected := reporter.Ejections()
+	for ref, s := range m.diagnosis.pools {
+		s.trackEjections(now, ejected[ref])
 	}
 }
 
@@ -246,7 +258,7 @@ func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure 
 
 func (d *diagnosis) podWarning(ref dataplane.PoolRef) failure {
 	if s := d.pools[ref]; s != nil {
-		return s.podWarning
+		return cmp.Or(s.podWarning, s.ejectionWarning())
 	}
 	return failure{}
 }

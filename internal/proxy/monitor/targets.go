@@ -326,6 +326,43 @@ type poolState struct {
 	failingPod  netip.Addr
 	podFailedAt time.Time
 	podWarning  failure
+
+	// ejectedPod is a target that the data plane has ejected, most recently at ejectedAt.
+	ejectedPod netip.Addr
+	ejectedAt  time.Time
+}
+
+// ejectionHold keeps a warning unchanged while a bad Pod returns for another try.
+const ejectionHold = 3 * Interval
+
+// trackEjections takes the pool's ejected targets. It keeps naming the same one for as long as possible, because each
+// change of the message is a write to the hub.
+func (s *poolState) trackEjections(now time.Time, ejected []netip.AddrPort) {
+	isNamed := func(target netip.AddrPort) bool { return target.Addr() == s.ejectedPod }
+	switch {
+	case slices.ContainsFunc(ejected, isNamed):
+		s.ejectedAt = now
+	case now.Sub(s.ejectedAt) < ejectionHold:
+	case len(ejected) > 0:
+		s.ejectedPod = ejected[0].Addr()
+		s.ejectedAt = now
+	default:
+		s.ejectedPod = netip.Addr{}
+	}
+}
+
+// ejectionWarning is empty once the ejected Pod drains or is gone, as in a rollout.
+func (s *poolState) ejectionWarning() failure {
+	if !s.ejectedPod.IsValid() {
+		return failure{}
+	}
+	for _, pod := range s.group.Targets {
+		if pod.Address == s.ejectedPod && !pod.Draining {
+			return failuref(clusterv1.ReasonBackendFailing, "has ejected the Pod %s at %s, because its requests keep getting no response",
+				pod.Name, netip.AddrPortFrom(pod.DisplayAddress(), s.Port))
+		}
+	}
+	return failure{}
 }
 
 // trackFailingPod warns of a Pod that its kubelet reaches and the proxy does not. pod may be nil.

@@ -56,13 +56,19 @@ func selfSigned(name string) (tls.Certificate, error) {
 }
 
 // app is the name of a server. Except as an authenticator, it starts each response with a line of
-// JSON that describes the request.
+// JSON that describes the request. A request can name a Pod that must misbehave if it gets it.
 type app string
 
 func (a app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == "/oauth2/auth", r.URL.Path == "/outpost.goauthentik.io/auth/nginx":
 		authenticate(w, r)
+	case r.Header.Get("X-Hang-On") == os.Getenv("HOSTNAME"):
+		<-r.Context().Done()
+	case r.Header.Get("X-Reset-On") == os.Getenv("HOSTNAME"):
+		panic(http.ErrAbortHandler)
+	case r.Header.Get("X-Unavailable-On") == os.Getenv("HOSTNAME"):
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case r.Header.Get("Upgrade") != "":
 		a.upgrade(w, r)
 	case r.Header.Get("Content-Type") == "application/grpc":

@@ -18,6 +18,10 @@ import (
 type backend struct {
 	port *servicePort
 	tls  *v1alpha1.BackendTLS
+	// balancing is from a RoutePolicy, or nil.
+	balancing *v1alpha1.Balancing
+	// hasBalancedCopy is true if some rules use a copy of the backend with balancing instead.
+	hasBalancedCopy bool
 	// ofPolicy is true for the authenticator of a RoutePolicy, whose protocol does not depend on the route.
 	ofPolicy bool
 }

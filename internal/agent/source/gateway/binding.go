@@ -76,6 +76,7 @@ func (b *binding) translate() {
 			b.addVirtualHosts(l, rules)
 		}
 	}
+	b.removeReplacedBackends()
 	b.protected = b.protectedBackends(listeners)
 	b.refuseNodePorts()
 }

@@ -184,6 +184,7 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 		out := used.port.routeBackend()
 		out.Name = name
 		out.TLS = used.tls
+		out.Balancing = used.balancing
 		if b.route.kind == kindGRPC && !used.ofPolicy {
 			out.Protocol = grpcProtocol(out.Protocol)
 		}

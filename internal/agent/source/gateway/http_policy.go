@@ -65,6 +65,7 @@ func (b *binding) applyPolicy(rule *v1alpha1.RouteRule, p *routePolicy) {
 	}
 	rule.ClientLimits = cmp.Or(rule.ClientLimits, p.settings.ClientLimits)
 	rule.Compression = cmp.Or(rule.Compression, p.settings.Compression)
+	b.applyBalancing(rule, p)
 
 	if p.settings.Affinity == nil || rule.Affinity != nil || rule.Redirect != nil {
 		return

@@ -67,6 +67,12 @@ func (b *binding) checkAffinityBackend(rule *v1alpha1.RouteRule, field string) e
 		return nil // The requests fail anyway, and the status says why.
 	}
 
+	return b.checkPodTargets(used, field)
+}
+
+// checkPodTargets returns an error if kube-proxy chooses the Pods of a backend. field names the setting that cannot
+// work then.
+func (b *binding) checkPodTargets(used backend, field string) error {
 	// The resolver reports an invalid annotation.
 	targetType, _ := podtargets.TargetType(used.port.service, b.model.defaults.TargetType(), nil)
 	if targetType != v1alpha1.TargetTypePod && !isExternalName(used.port.service) {

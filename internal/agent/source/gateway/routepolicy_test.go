@@ -193,6 +193,40 @@ func TestRoutePolicyAffinityNeedsPodTargets(t *testing.T) {
 	})
 }
 
+func TestRoutePolicyBalancingNeedsPodTargets(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		p := s.createPolicy("warm-up", onGateway, `balancing: {slowStart: 1m}`)
+		s.expectRules(v1alpha1.RouteRule{Backend: "shop/web:80"})
+		s.expectPolicy(p, "False/Invalid", "fairlead.dev/target-type")
+
+		s.serveRule(podBackend)
+		s.expectRules(v1alpha1.RouteRule{Backend: "shop/pods:80+LeastRequest+1m0s"})
+		s.expectPolicy(p, "True/Accepted")
+	})
+}
+
+func TestRulesForOneServiceKeepTheirOwnBalancing(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.serveRule(podBackend)
+		s.patch(s.route, `spec: {rules: [{matches: [{path: {value: /a}}], `+podBackend+`}, {name: turns, `+podBackend+`}]}`)
+		s.createPolicy("warm-up", onGateway, `balancing: {slowStart: 1m}`)
+		s.createPolicy("turns", onRoute+", sectionName: turns", `balancing: {algorithm: RoundRobin}`)
+
+		spec := s.servedRoute().Spec
+		balancing := map[string]v1alpha1.Balancing{}
+		for _, backend := range spec.Backends {
+			balancing[backend.Name] = *backend.Balancing
+		}
+		rules := spec.VirtualHosts[0].Rules
+		first, second := balancing[rules[0].Backend], balancing[rules[1].Backend]
+		if len(balancing) != 2 || first.SlowStart == nil || second != (v1alpha1.Balancing{Algorithm: v1alpha1.BalancingRoundRobin}) {
+			s.Errorf("got the backends %+v for the rules %+v", balancing, rules)
+		}
+	})
+}
+
 func TestRoutePolicyClosesListenerThatCannotEnforceIt(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)

@@ -41,6 +41,11 @@ func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) (
 
 		backend.Name = name
 		t.ConfigureBackend(&backend)
+		if backend.NodePort && routespec.AvoidsBusyPods(backend.Balancing) {
+			const format = "The annotation %sload-balance has no effect on Service %s, because kube-proxy chooses the Pod behind " +
+				"a node port; set the annotation %s to Pod on the Service, or join with --tunnel"
+			b.problems.Add(feedback.ReasonSettingIgnored, format, ingressnginx.Prefix, t.Services[name].Name, v1alpha1.AnnotationTargetType)
+		}
 		backends = append(backends, backend)
 	}
 	return backends, nil

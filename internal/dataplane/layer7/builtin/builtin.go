@@ -70,7 +70,7 @@ func New(o Options) (*Server, error) {
 		tenants:   tenantLoads{loads: map[lb.TenantID]layer7.TenantLoad{}},
 		traffic:   routeTraffic{samples: map[lb.ObjectRef]*telemetry.Sample{}},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's backends, by class of status code.",
+			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's routes, by class of status code.",
 		}, []string{"tenant", "code"}),
 	}
 	s.errorLog = layer7.MessageLog(s.log, slog.LevelDebug)

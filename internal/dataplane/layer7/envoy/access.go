@@ -2,7 +2,6 @@ package envoy
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -14,11 +13,9 @@ import (
 	authv3 "github.com/envoyproxy/go-control-plane/envoy/service/auth/v3"
 	procv3 "github.com/envoyproxy/go-control-plane/envoy/service/ext_proc/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7/access"
@@ -30,11 +27,13 @@ type accessService struct {
 	checker      *access.Checker
 	reservations *reservations
 	compressors  *compressors
+	// server ends the streams that last as long as their requests.
+	server *grpcServer
 }
 
-func (s accessService) register(server *grpc.Server) {
-	authv3.RegisterAuthorizationServer(server, s)
-	procv3.RegisterExternalProcessorServer(server, s)
+func (s accessService) register() {
+	authv3.RegisterAuthorizationServer(s.server, s)
+	procv3.RegisterExternalProcessorServer(s.server, s)
 }
 
 // Check authenticates a request. Envoy denies the request after an error.
@@ -43,8 +42,8 @@ func (s accessService) Check(ctx context.Context, in *authv3.CheckRequest) (*aut
 		return response, nil
 	}
 
-	var policy access.Policy
-	if err := json.Unmarshal([]byte(in.GetAttributes().GetContextExtensions()[policyKey]), &policy); err != nil {
+	policy, err := s.checker.ParsePolicy(in.GetAttributes().GetContextExtensions()[policyKey])
+	if err != nil {
 		return nil, err
 	}
 
@@ -89,14 +88,17 @@ func accessRequest(in *authv3.AttributeContext) access.Request {
 	r.Client = peerAddress(in.GetSource()).Addr()
 	r.Local = peerAddress(in.GetDestination())
 	r.Body = in.GetRequest().GetHttp().GetRawBody()
-	r.Size = proto.Size(in)
+	// Envoy sends the host and the path once more, and does so even if it omits their headers.
+	r.Size += len(in.GetRequest().GetHttp().GetHost()) + len(in.GetRequest().GetHttp().GetPath())
+	r.Size += len(r.Body) + len(in.GetContextExtensions()[policyKey])
 	return r
 }
 
 func requestWithHeaders(headers *corev3.HeaderMap) access.Request {
-	r := access.Request{Header: http.Header{}}
+	r := access.Request{Header: make(http.Header, len(headers.GetHeaders()))}
 	for _, h := range headers.GetHeaders() {
 		value := string(h.RawValue)
+		r.Size += len(h.Key) + len(value)
 		switch {
 		case h.Key == ":method":
 			r.Method = value
@@ -137,16 +139,18 @@ func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") 
 
 // Process answers the filters for client limits, reservations, compressors and response rewrites.
 func (s accessService) Process(stream procv3.ExternalProcessor_ProcessServer) error {
-	if len(metadata.ValueFromIncomingContext(stream.Context(), rewritesKey)) > 0 {
+	if len(metadata.ValueFromIncomingContext(stream.Context(), limitsKey)) > 0 {
+		return s.limit(stream)
+	}
+	return s.server.untilStopping(func() error {
+		if settings := metadata.ValueFromIncomingContext(stream.Context(), reservationKey); len(settings) > 0 {
+			return s.reservations.serve(stream, settings[0])
+		}
+		if settings := metadata.ValueFromIncomingContext(stream.Context(), compressorKey); len(settings) > 0 {
+			return s.compressors.serve(stream, settings[0])
+		}
 		return rewriteResponse(stream)
-	}
-	if settings := metadata.ValueFromIncomingContext(stream.Context(), reservationKey); len(settings) > 0 {
-		return s.reservations.serve(stream, settings[0])
-	}
-	if settings := metadata.ValueFromIncomingContext(stream.Context(), compressorKey); len(settings) > 0 {
-		return s.compressors.serve(stream, settings[0])
-	}
-	return s.limit(stream)
+	})
 }
 
 // limit applies the client limits to one request. The request counts as in progress until the stream ends.
@@ -154,9 +158,9 @@ func (s accessService) limit(stream procv3.ExternalProcessor_ProcessServer) erro
 	value := func(key string) string {
 		return strings.Join(metadata.ValueFromIncomingContext(stream.Context(), key), "")
 	}
-	var limits access.Limits
+	limits, limitsErr := s.checker.ParseLimits(value(limitsKey))
 	client, clientErr := netip.ParseAddr(value(clientKey))
-	if err := errors.Join(clientErr, json.Unmarshal([]byte(value(limitsKey)), &limits)); err != nil {
+	if err := errors.Join(clientErr, limitsErr); err != nil {
 		return err
 	}
 	message, err := stream.Recv()
@@ -179,7 +183,7 @@ func (s accessService) limit(stream procv3.ExternalProcessor_ProcessServer) erro
 	if limits.ConcurrentRequests == 0 {
 		return nil
 	}
-	return awaitResponseEnd(stream)
+	return s.server.untilStopping(func() error { return awaitResponseEnd(stream) })
 }
 
 func refuseRequest(stream procv3.ExternalProcessor_ProcessServer, details string) error {

@@ -52,7 +52,7 @@ func accessServiceWith(backends map[lb.BackendID]*layer7.Backend) accessService 
 		Backends:  backends,
 		Passwords: map[lb.CertificateID]*lb.Passwords{{Tenant: "blue", Name: "users"}: lb.ParsePasswords("ann:{PLAIN}secret")},
 	})
-	return accessService{checker: checker}
+	return accessService{checker: checker, server: &grpcServer{}}
 }
 
 func passwordRule() *lb.Rule {
@@ -62,6 +62,7 @@ func passwordRule() *lb.Rule {
 // checkSettingsOf returns the settings that Envoy includes in its questions about a rule.
 func checkSettingsOf(rule *lb.Rule) map[string]string {
 	route := &routev3.Route{}
+	applyPassword(route, rule)
 	applyAuthentication(route, rule)
 	return findAll[*extauthzv3.CheckSettings](route)[0].GetContextExtensions()
 }

@@ -70,7 +70,8 @@ func inlineHeaders() string {
 //
 // All tenants share the cluster of the proxy for authentication, so the proxy limits each one instead.
 // While the proxy is down, max_retries bounds the requests that wait for it, and so their memory.
-// Clients that end many requests at once must not trigger the flood protection of its connections.
+// Clients that end many requests at once must not trigger the flood protection of its connections. Compressing
+// headers on a local socket would only cost time.
 const bootstrap = `{
   "node": {"id": "fairlead", "cluster": "fairlead"},
   "admin": {"address": {"pipe": {"path": %s, "mode": 432}}, "ignore_global_conn_limit": true},
@@ -98,7 +99,9 @@ const bootstrap = `{
       },
       "typed_extension_protocol_options": {"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
         "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
-        "explicit_http_config": {"http2_protocol_options": {"max_outbound_frames": 1000000, "max_outbound_control_frames": 1000000}}
+        "explicit_http_config": {"http2_protocol_options": {
+          "max_outbound_frames": 1000000, "max_outbound_control_frames": 1000000, "enable_huffman_encoding": false
+        }}
       }}
     }],
     "listeners": [{
@@ -129,7 +132,8 @@ const bootstrap = `{
     {"prefix": "server."},
     {"prefix": "listener_manager."},
     {"prefix": "cluster_manager."},
-    {"suffix": "xx"},
+    {"suffix": ".ejections_active"},
+    {"suffix": ".downstream_pre_cx_active"},
     {"suffix": ".downstream_cx_active"},
     {"suffix": ".upstream_cx_active"},
     {"suffix": ".upstream_rq_active"},

@@ -27,6 +27,10 @@ import (
 // maxAttempts is the number of endpoints that a request tries to connect to.
 const maxAttempts = 3
 
+// maxDraws is how often a retry draws an endpoint to find one that the request has not tried. Least request rarely
+// draws a healthy endpoint, which is busy, while several others refuse connections.
+const maxDraws = 100
+
 // loggedTarget prints the Hostname of an endpoint, which only aliases have, or else its address.
 const loggedTarget = "%UPSTREAM_HOST_NAME%"
 
@@ -37,7 +41,8 @@ const notReceived = "connect-failure,refused-stream,reset-before-request"
 const maxMirrorDuration = time.Minute
 
 // backendFeatures holds the features that clusters implement.
-const backendFeatures = lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeatureVerifyBackends | lb.FeatureBackendServerName
+const backendFeatures = lb.FeatureHTTP2Backends | lb.FeatureTLSBackends | lb.FeatureVerifyBackends | lb.FeatureBackendServerName |
+	lb.FeatureSlowStart
 
 // backendUse identifies a cluster.
 type backendUse struct {
@@ -155,15 +160,13 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		return c
 	}
 
-	if b.Affinity {
-		c.LbPolicy = clusterv3.Cluster_RING_HASH
-	}
 	if use.kind == forUpgrades {
 		http1 := *b
 		http1.HTTP2 = false
 		b = &http1
 	}
 	options := protocolOptions(b)
+	applyBalancing(c, options, b)
 	if use.kind == forRuleRetries {
 		options.RetryPolicy = nil
 	}
@@ -259,7 +262,7 @@ func retryPolicy() *routev3.RetryPolicy {
 	return &routev3.RetryPolicy{
 		RetryOn:                       notReceived,
 		NumRetries:                    wrapperspb.UInt32(maxAttempts - 1),
-		HostSelectionRetryMaxAttempts: 10,
+		HostSelectionRetryMaxAttempts: maxDraws,
 		RetryHostPredicate: []*routev3.RetryPolicy_RetryHostPredicate{{
 			Name:       "envoy.retry_host_predicates.previous_hosts",
 			ConfigType: &routev3.RetryPolicy_RetryHostPredicate_TypedConfig{TypedConfig: pack(&previoushostsv3.PreviousHostsPredicate{})},

@@ -167,18 +167,3 @@ func TestAdminErrorFailsWaitForListeners(t *testing.T) {
 		t.Error("got no error")
 	}
 }
-
-func TestHangingAdminDelaysMetricsOnlyBriefly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		silent := transportFunc(func(r *http.Request) (*http.Response, error) {
-			<-r.Context().Done()
-			return nil, r.Context().Err()
-		})
-
-		started := time.Now()
-		newRequestTotals(serverWithAdmin(t, dirOfRunningEnvoy(t), silent, nil)).Collect(nil)
-		if got := time.Since(started); got > 5*time.Second {
-			t.Errorf("Collect took %v, want at most 5s", got)
-		}
-	})
-}

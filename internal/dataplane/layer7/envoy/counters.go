@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,7 +17,6 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
@@ -29,7 +29,7 @@ import (
 
 const (
 	// routeStats selects the statistics that ReadCounters reads. The bootstrap file must include them.
-	routeStats = `^route\.|^tcp\.route/.*_total$`
+	routeStats = `^route\.|^tcp\.route/.*_total$|^cluster\..*\.ejections_active$`
 	// keyTag starts with a routeName. One tag is faster than several.
 	keyTag = "key"
 	// passthroughStatPrefix precedes a routeName in the statistics of a TCP proxy.
@@ -110,24 +110,31 @@ func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 		return nil, errors.New("the proxy has not configured Envoy yet")
 	}
 
-	samples, err := s.readStatistics(ctx, desired.config)
+	samples, err := s.readStatistics(ctx, desired)
 	if err != nil && len(desired.config.Listeners) == 0 {
 		return nil, nil // Such a proxy does not need Envoy.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading Envoy's counters: %w", err)
 	}
-	return s.leftovers.subtract(samples, desired.routes())
+	samples, err = s.leftovers.subtract(samples, desired.routes())
+	if err != nil {
+		return nil, err
+	}
+	return append(samples, s.ejections.samples()...), nil
 }
 
-// readStatistics returns the samples of all Routes, and updates s.dials. The caller must hold s.reading.
-func (s *Server) readStatistics(ctx context.Context, c *layer7.Config) ([]telemetry.Sample, error) {
+// readStatistics returns the samples of all Routes, and updates the totals that derive from them. The caller must hold
+// s.reading.
+func (s *Server) readStatistics(ctx context.Context, desired *update) ([]telemetry.Sample, error) {
 	defer s.dials.postponeRead(time.Now())
-	all := routeStatistics{dialFailures: map[string]uint64{}}
+	all := routeStatistics{dialFailures: map[string]uint64{}, ejecting: map[string]bool{}}
 	if err := s.eachEnvoy(func(a *admin) error { return all.add(ctx, a) }); err != nil {
 		return nil, err
 	}
-	s.dials.update(all, c)
+	s.dials.update(all, desired.config)
+	s.requests.update(all.samples)
+	s.readEjections(ctx, all.ejecting, desired)
 	return all.samples, nil
 }
 
@@ -143,14 +150,21 @@ func (r *routeStatistics) add(ctx context.Context, a *admin) error {
 	}
 
 	for _, family := range families {
+		r.samples = slices.Grow(r.samples, len(family.Metric))
 		for _, metric := range family.Metric {
 			if family.GetName() == dialFailureFamily {
 				r.dialFailures[statKey(metric)+" "+process] = uint64(metric.GetCounter().GetValue())
 				continue
 			}
+			if strings.HasSuffix(family.GetName(), ejectionFamilySuffix) {
+				if metric.GetGauge().GetValue() > 0 {
+					r.ejecting[statKey(metric)] = true
+				}
+				continue
+			}
 			route, outcome := parseKey(metric)
 			part, counters := countersOf(family.GetName(), outcome, metric)
-			if route.Name != "" {
+			if route.Name != "" && counters != (telemetry.Counters{}) {
 				series := telemetry.Series{Object: route, Part: process + "/" + part}
 				r.samples = append(r.samples, telemetry.Sample{Series: series, Counters: counters})
 			}
@@ -170,7 +184,7 @@ func parseKey(metric *dto.Metric) (route lb.ObjectRef, outcome string) {
 func statKey(metric *dto.Metric) (key string) {
 	for _, label := range metric.Label {
 		switch label.GetName() {
-		case keyTag:
+		case keyTag, "envoy_cluster_name":
 			key = label.GetValue()
 		case "envoy_tcp_prefix":
 			key = strings.ReplaceAll(strings.TrimPrefix(label.GetValue(), passthroughStatPrefix), "_", ".")

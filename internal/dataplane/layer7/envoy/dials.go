@@ -24,7 +24,7 @@ import (
 const (
 	dialFailureFamily = "envoy_route_unreachable"
 
-	// Dials reads the statistics only if ReadCounters has not done so for dialPauseFactor times the
+	// refreshStatistics reads them only if ReadCounters has not done so for dialPauseFactor times the
 	// duration of a read, within these bounds.
 	minDialPause    = 2 * time.Second
 	maxDialPause    = 10 * time.Second
@@ -58,6 +58,8 @@ type routeStatistics struct {
 	samples []telemetry.Sample
 	// dialFailures holds the values of dialFailureCounter by key. A space and the process follow each key.
 	dialFailures map[string]uint64
+	// ejecting holds the first part of each clusterStatName that has ejected endpoints.
+	ejecting map[string]bool
 }
 
 // dialTotals adds up the differences between reads, because Envoy evicts each statistic separately.
@@ -149,12 +151,11 @@ func (d *dialTotals) postponeRead(started time.Time) {
 	d.nextRead = time.Now().Add(pause)
 }
 
-// Dials implements dataplane.DialCounter. It lists only the backends with recent failures, which share
-// the completed requests of their Routes. It never waits for Envoy, so the totals advance in steps.
-func (s *Server) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
+// refreshStatistics starts a read in the background if one is due. It returns the desired update, or nil if there is none.
+func (s *Server) refreshStatistics() *update {
 	desired := s.desiredUpdate()
-	if desired == nil || len(desired.config.Backends) == 0 {
-		return nil, nil
+	if desired == nil || len(desired.config.Listeners) == 0 {
+		return nil
 	}
 
 	s.dials.mu.Lock()
@@ -164,12 +165,23 @@ func (s *Server) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
 			defer s.reading.Unlock()
 			ctx, cancel := context.WithTimeout(context.Background(), maxDialPause)
 			defer cancel()
-			if _, err := s.readStatistics(ctx, desired.config); err != nil {
-				s.log.Debug("failed to read Envoy's connection failures", "err", err)
+			if _, err := s.readStatistics(ctx, desired); err != nil {
+				s.log.Debug("failed to read Envoy's statistics", "err", err)
 			}
 		}()
 	}
+	return desired
+}
 
+// Dials implements dataplane.DialCounter. It lists only the backends with recent failures, which share
+// the completed requests of their Routes. It never waits for Envoy, so the totals advance in steps.
+func (s *Server) Dials() (map[dataplane.PoolRef]dataplane.Outcomes, error) {
+	if s.refreshStatistics() == nil {
+		return nil, nil
+	}
+
+	s.dials.mu.Lock()
+	defer s.dials.mu.Unlock()
 	totals := make(map[dataplane.PoolRef]dataplane.Outcomes, len(s.dials.backends))
 	for id, b := range s.dials.backends {
 		for _, user := range b.users {

@@ -78,6 +78,8 @@ type Server struct {
 	reading   sync.Mutex
 	leftovers *leftovers
 	dials     dialTotals
+	requests  *requestTotals
+	ejections *ejections
 
 	mu        sync.Mutex
 	listening bool
@@ -117,11 +119,13 @@ func New(o Options) (*Server, error) {
 		dir:       o.SocketDir,
 		reporting: reporting{counters: !o.DisableCounters, stdout: o.AccessLog, collector: collector},
 		leftovers: loadLeftovers(filepath.Clean(o.SocketDir) + leftoversSuffix),
+		ejections: newEjections(),
 		changed:   make(chan struct{}, 1),
 		progress:  make(chan struct{}, 1),
 	}
+	s.requests = newRequestTotals(func() { s.refreshStatistics() })
 	if o.Registerer != nil {
-		if err := o.Registerer.Register(newRequestTotals(s)); err != nil {
+		if err := o.Registerer.Register(s.requests); err != nil {
 			return nil, err
 		}
 	}
@@ -130,7 +134,7 @@ func New(o Options) (*Server, error) {
 	logservicev3.RegisterAccessLogServiceServer(s.grpc, service{server: s})
 	s.access = access.NewChecker(s.log)
 	s.compressors.heap.measure = s.largestHeap
-	accessService{checker: s.access, reservations: &s.reserved, compressors: &s.compressors}.register(s.grpc.Server)
+	accessService{checker: s.access, reservations: &s.reserved, compressors: &s.compressors, server: s.grpc}.register()
 	return s, nil
 }
 

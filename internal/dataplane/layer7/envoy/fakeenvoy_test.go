@@ -71,7 +71,6 @@ func startServer(t *testing.T, o Options, initial *layer7.Config) (*Server, stri
 			return
 		}
 		fmt.Fprint(w, "listener_manager.workers_started: 1\nlistener_manager.total_listeners_warming: 0\n")
-		fmt.Fprint(w, "cluster.blue.upstream_rq_2xx: 4\ncluster.extra.2.blue.upstream_rq_2xx: 3\n")
 	})}
 	go admin.Serve(socket)
 	t.Cleanup(func() { admin.Close() })

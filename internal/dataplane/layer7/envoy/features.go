@@ -6,6 +6,7 @@ import (
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -33,6 +34,7 @@ var ruleFeatures = []ruleFeature{
 	// The limits also apply to attempts to guess a password.
 	{implements: lb.FeatureClientLimits, apply: applyClientLimits, filter: &clientLimitsFilter},
 	{implements: lb.FeatureHeaderChanges, apply: applyHeaderAliases, filter: &headerAliasesFilter},
+	{implements: lb.FeatureAuthentication, apply: applyPassword, filter: &passwordFilter},
 	{implements: lb.FeatureAuthentication, apply: applyAuthentication, filter: &authenticationFilter},
 	{implements: lb.FeatureBodyLimit, apply: applyBodyLimit, filter: &bodyLimitFilter},
 	{implements: lb.FeatureTemplates, apply: applyReservation, filter: &reservationFilter},
@@ -105,9 +107,11 @@ func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
 		})
 	}
 
+	// The router's own statistics of status codes would take 4% of a request's time, and requestCounters has them too.
+	settings := &routerv3.Router{SuppressEnvoyHeaders: true, DynamicStats: wrapperspb.Bool(false)}
 	router := &hcmv3.HttpFilter{
 		Name:       "router",
-		ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(&routerv3.Router{SuppressEnvoyHeaders: true})},
+		ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(settings)},
 	}
 	return append(chain, router)
 }

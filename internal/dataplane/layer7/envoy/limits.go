@@ -47,6 +47,7 @@ const (
 	guestStatPrefix = "guest."
 	// loadStats selects the statistics that Load reads. The bootstrap file must include them.
 	loadStats = `^(cluster|cluster\.extra\.\d+|http\.guest|local_rate_limit)\.[^.]+\.[a-z_]+(_active|_overflow|_limited)$|` +
+		`^listener\.[^w]+_\d+\.downstream_(pre_)?cx_active$|` + // This omits the parts of each worker.
 		`^` + heapStat + `$|^` + workersStat + `$|^` + residentStat + `$`
 	// heapStat is the heap's size as a percentage of the memory limit.
 	heapStat = "overload.heap.pressure"
@@ -165,6 +166,7 @@ func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 		MemoryLimit:   int64(limit),
 		ResidentHeap:  int64(resident),
 		SocketBytes:   socketBytes,
+		Connections:   clientConnections(sums),
 		MemoryPercent: int(heapPercent),
 		Tenants:       tenantLoads(sums),
 	}, nil
@@ -193,12 +195,22 @@ func extraRequestsIn(parts []string) int {
 	return extra
 }
 
+// clientConnections includes those that have sent nothing yet.
+func clientConnections(stats map[string]float64) (total int) {
+	for name, value := range stats {
+		if strings.HasPrefix(name, "listener.") {
+			total += int(value)
+		}
+	}
+	return total
+}
+
 // tenantLoads takes statistics whose names end with a tenant and a measure.
 func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 	loads := map[lb.TenantID]layer7.TenantLoad{}
 	for name, value := range stats {
 		parts := strings.Split(name, ".")
-		if len(parts) < 3 || name == heapStat {
+		if len(parts) < 3 || name == heapStat || parts[0] == "listener" {
 			continue
 		}
 		tenant, measure := lb.TenantID(parts[len(parts)-2]), parts[len(parts)-1]

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
-	httpinspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/http_inspector/v3"
 	inspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -99,9 +98,10 @@ func (l *listener) assemblePlain() {
 		Name:    name,
 		Address: socketAddress(l.source.Bind),
 		// Without this filter, only the much longer idle timeout would apply to a client that sends nothing.
+		// It lets any other first bytes pass. Unlike the HTTP inspector, it is hardened against untrusted clients.
 		ListenerFilters: []*listenerv3.ListenerFilter{{
 			Name:       "first-request",
-			ConfigType: &listenerv3.ListenerFilter_TypedConfig{TypedConfig: pack(&httpinspectorv3.HttpInspector{})},
+			ConfigType: &listenerv3.ListenerFilter_TypedConfig{TypedConfig: pack(&inspectorv3.TlsInspector{})},
 		}},
 		FilterChains: []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{
 			quotaFilter(l.source.ID.Tenant),

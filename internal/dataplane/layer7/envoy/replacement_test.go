@@ -4,7 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/telemetry"
 )
 
 func TestApplyWaitsForEveryEnvoyWithClients(t *testing.T) {
@@ -41,11 +43,14 @@ func TestOnlyNewProblemsStopAReplacement(t *testing.T) {
 }
 
 func TestRequestTotalDoesNotFallWhenOneEnvoyExits(t *testing.T) {
-	const stat = "cluster.blue.upstream_rq_2xx"
+	sample := func(route, process string, requests uint64) telemetry.Sample {
+		series := telemetry.Series{Object: layer7.RouteRef("blue", route), Part: process}
+		return telemetry.Sample{Series: series, Counters: telemetry.Counters{Requests: [5]uint64{1: requests}}}
+	}
 	r := newRequestTotals(nil)
-	r.update(map[string]map[string]float64{"old": {stat: 100}, "new": {stat: 5}})
-	r.update(map[string]map[string]float64{"new": {stat: 7}})
-	expectEqual(t, "total", r.totals[requestLabels{tenant: "blue", code: "2xx"}], 107)
+	r.update([]telemetry.Sample{sample("shop", "old", 100), sample("shop", "new", 5)})
+	r.update([]telemetry.Sample{sample("shop", "new", 7), sample("blog", "new", 1)})
+	expectEqual(t, "total", r.totals["blue"].Requests[1], 108)
 }
 
 func TestEnvoyCannotNameASocketOutsideItsDirectory(t *testing.T) {

@@ -1,78 +1,71 @@
 package envoy
 
 import (
-	"context"
 	"maps"
-	"strings"
+	"strconv"
 	"sync"
-	"time"
 
+	"fairlead.dev/fairlead/internal/telemetry"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// requestTotals is a prometheus.Collector. It adds up differences, because a plain sum would fall when one
-// of two Envoys exits.
+// requestTotals is a prometheus.Collector for the sums of each tenant's Route counters. It adds up differences,
+// because a plain sum would fall when Envoy evicts a counter, or when one of two Envoys exits.
 type requestTotals struct {
-	server *Server
-	desc   *prometheus.Desc
+	desc *prometheus.Desc
+	// refresh asks for a call of update, without waiting for it.
+	refresh func()
 
-	mu sync.Mutex
-	// previous holds the last statistics by admin socket.
-	previous map[string]map[string]float64
-	totals   map[requestLabels]float64
+	mu       sync.Mutex
+	previous []telemetry.Sample
+	totals   map[string]telemetry.Counters
 }
 
-type requestLabels struct{ tenant, code string }
-
-func newRequestTotals(s *Server) *requestTotals {
+func newRequestTotals(refresh func()) *requestTotals {
 	return &requestTotals{
-		server: s,
 		desc: prometheus.NewDesc("fairlead_proxy_http_requests_total",
-			"HTTP requests for a tenant's backends, by class of status code.", []string{"tenant", "code"}, nil),
-		totals: map[requestLabels]float64{},
+			"HTTP requests for a tenant's routes, by class of status code.", []string{"tenant", "code"}, nil),
+		refresh: refresh,
+		totals:  map[string]telemetry.Counters{},
 	}
 }
 
 func (r *requestTotals) Describe(out chan<- *prometheus.Desc) { out <- r.desc }
 
-// Collect exports nothing while Envoy is unreachable, so that the other metrics stay available.
 func (r *requestTotals) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-	defer cancel()
+	r.refresh()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
-
-	current := map[string]map[string]float64{}
-	err := r.server.eachEnvoy(func(a *admin) (err error) {
-		current[a.socket], err = a.counters(ctx, `^cluster\.(extra\.\d+\.)?[^.]*\.upstream_rq_[1-5]xx$`)
-		return err
-	})
-	if err != nil {
-		return
-	}
-
-	r.update(current)
-	for labels, total := range r.totals {
-		out <- prometheus.MustNewConstMetric(r.desc, prometheus.CounterValue, total, labels.tenant, labels.code)
+	for tenant, total := range r.totals {
+		for i, requests := range total.Requests {
+			if requests > 0 {
+				out <- prometheus.MustNewConstMetric(r.desc, prometheus.CounterValue, float64(requests), tenant, strconv.Itoa(i+1)+"xx")
+			}
+		}
 	}
 }
 
-func (r *requestTotals) update(current map[string]map[string]float64) {
-	present := map[requestLabels]bool{}
-	for socket, stats := range current {
-		for name, value := range stats {
-			prefix, code, ok := strings.Cut(name, ".upstream_rq_")
-			if !ok {
-				continue
-			}
-			if before := r.previous[socket][name]; before <= value {
-				value -= before
-			}
-			labels := requestLabels{tenant: prefix[strings.LastIndex(prefix, ".")+1:], code: code} // See clusterStatName.
-			r.totals[labels] += value
-			present[labels] = true
-		}
+// update takes all of Envoy's samples. It forgets the tenants that have none.
+func (r *requestTotals) update(samples []telemetry.Sample) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	earlier := make(map[telemetry.Series]*telemetry.Counters, len(r.previous))
+	for i, sample := range r.previous {
+		earlier[sample.Series] = &r.previous[i].Counters
 	}
-	maps.DeleteFunc(r.totals, func(labels requestLabels, _ float64) bool { return !present[labels] })
-	r.previous = current
+
+	present := map[string]bool{}
+	for _, sample := range samples {
+		added := sample.Counters
+		if before := earlier[sample.Series]; before != nil {
+			added = added.Since(*before)
+		}
+		tenant := sample.Object.Namespace
+		r.totals[tenant] = r.totals[tenant].Add(added)
+		present[tenant] = true
+	}
+	maps.DeleteFunc(r.totals, func(tenant string, _ telemetry.Counters) bool { return !present[tenant] })
+	r.previous = samples
 }

@@ -22,7 +22,7 @@ import (
 // includes the rule's settings, so the answer is right even while the two have different configurations.
 
 const (
-	// authenticationNamespace holds the metadata that the proxy returns to authenticationFilter.
+	// authenticationNamespace holds the metadata that the proxy returns to authenticationFilter and passwordFilter.
 	authenticationNamespace = "envoy.filters.http.ext_authz"
 	// userFormat is the Envoy format string for the user of basic authentication.
 	userFormat = "%DYNAMIC_METADATA(" + authenticationNamespace + ":" + userKey + ")%"
@@ -53,22 +53,38 @@ func authenticationService(retryOn string) *corev3.GrpcService {
 	}
 }
 
-// authenticationFilter answers with status 503 if it gets no answer from the proxy.
-var authenticationFilter = httpFilter{name: "authentication", config: &extauthzv3.ExtAuthz{
-	Services:            &extauthzv3.ExtAuthz_GrpcService{GrpcService: authenticationService(notReceived)},
-	TransportApiVersion: corev3.ApiVersion_V3,
-	StatusOnError:       &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable},
-	EncodeRawHeaders:    true,
-	ValidateMutations:   true,
+// newAuthentication returns a filter that answers with status 503 if it gets no answer from the proxy.
+func newAuthentication(retryOn string) *extauthzv3.ExtAuthz {
+	return &extauthzv3.ExtAuthz{
+		Services:            &extauthzv3.ExtAuthz_GrpcService{GrpcService: authenticationService(retryOn)},
+		TransportApiVersion: corev3.ApiVersion_V3,
+		StatusOnError:       &typev3.HttpStatus{Code: typev3.StatusCode_ServiceUnavailable},
+		EncodeRawHeaders:    true,
+		ValidateMutations:   true,
+	}
+}
+
+// authenticationFilter is for the rules with an authenticator, which may need any part of a request.
+var authenticationFilter = func() httpFilter {
+	config := newAuthentication(notReceived)
 	// A route replaces or disables this, but Envoy always takes PackAsBytes from here.
-	WithRequestBody: &extauthzv3.BufferSettings{MaxRequestBytes: 1, AllowPartialMessage: true, PackAsBytes: true},
-}}
+	config.WithRequestBody = &extauthzv3.BufferSettings{MaxRequestBytes: 1, AllowPartialMessage: true, PackAsBytes: true}
+	return httpFilter{name: "authentication", config: config}
+}()
+
+// passwordFilter is for the other rules. It is a filter of its own, because a route cannot choose the headers that Envoy
+// sends. Its checks reach no authenticator, so Envoy can repeat them if the proxy crashes.
+var passwordFilter = func() httpFilter {
+	config := newAuthentication(notReceived + ",reset")
+	config.AllowedHeaders = &matcherv3.ListStringMatcher{Patterns: []*matcherv3.StringMatcher{exactMatcher("authorization")}}
+	return httpFilter{name: "password", config: config}
+}()
 
 // clientLimitsFilter runs a filter that the route supplies, which is too large for every TLS host to have.
 var clientLimitsFilter = httpFilter{name: "client-limits", config: &filterchainv3.FilterChainConfig{}}
 
 func proxyService() *corev3.GrpcService_EnvoyGrpc_ {
-	return &corev3.GrpcService_EnvoyGrpc_{EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: "fairlead.xds"}}
+	return &corev3.GrpcService_EnvoyGrpc_{EnvoyGrpc: &corev3.GrpcService_EnvoyGrpc{ClusterName: "fairlead.xds", SkipEnvoyHeaders: true}}
 }
 
 // onlyRedirectsToHTTPS is true for the routes on which clients must not be asked for credentials.
@@ -76,28 +92,36 @@ func onlyRedirectsToHTTPS(route *routev3.Route, rule *lb.Rule) bool {
 	return rule.RedirectToHTTPS && route.GetRedirect() != nil
 }
 
+// applyPassword also covers a rule that admits only the clients in its source ranges, with SatisfyAny.
+func applyPassword(route *routev3.Route, rule *lb.Rule) {
+	if rule.Authenticates() && rule.ExternalAuth == nil && !onlyRedirectsToHTTPS(route, rule) {
+		passwordFilter.enable(route, authenticationSettings(rule, nil))
+	}
+}
+
 func applyAuthentication(route *routev3.Route, rule *lb.Rule) {
-	if !rule.Authenticates() || onlyRedirectsToHTTPS(route, rule) {
+	auth := rule.ExternalAuth
+	if auth == nil || onlyRedirectsToHTTPS(route, rule) {
 		return
 	}
-	settings := &extauthzv3.CheckSettings{ContextExtensions: map[string]string{policyKey: toJSON(access.PolicyOf(rule))}}
-	if auth := rule.ExternalAuth; auth != nil && auth.MaxBodyBytes > 0 {
+
+	var body *extauthzv3.BufferSettings
+	if auth.MaxBodyBytes > 0 {
 		// Envoy must ask early only if the proxy can see that the body is too large. It counts the bytes that a
 		// previous filter has buffered twice. Without AllowPartialMessage, large requests would stall there.
-		settings.WithRequestBody = &extauthzv3.BufferSettings{
-			MaxRequestBytes:     2 * (uint32(auth.MaxBodyBytes) + 1),
-			AllowPartialMessage: true,
-		}
-	} else {
-		settings.DisableRequestBodyBuffering = true
+		body = &extauthzv3.BufferSettings{MaxRequestBytes: 2 * (uint32(auth.MaxBodyBytes) + 1), AllowPartialMessage: true}
 	}
-	if rule.ExternalAuth == nil {
-		// A password check reaches no authenticator, so Envoy can repeat it if the proxy crashes.
-		settings.ServiceOverride = &extauthzv3.CheckSettings_GrpcService{GrpcService: authenticationService(notReceived + ",reset")}
+	authenticationFilter.enable(route, authenticationSettings(rule, body))
+}
+
+// authenticationSettings takes nil if the proxy needs no body.
+func authenticationSettings(rule *lb.Rule, body *extauthzv3.BufferSettings) *extauthzv3.ExtAuthzPerRoute {
+	settings := &extauthzv3.CheckSettings{
+		ContextExtensions:           map[string]string{policyKey: toJSON(access.PolicyOf(rule))},
+		WithRequestBody:             body,
+		DisableRequestBodyBuffering: body == nil,
 	}
-	authenticationFilter.enable(route, &extauthzv3.ExtAuthzPerRoute{
-		Override: &extauthzv3.ExtAuthzPerRoute_CheckSettings{CheckSettings: settings},
-	})
+	return &extauthzv3.ExtAuthzPerRoute{Override: &extauthzv3.ExtAuthzPerRoute_CheckSettings{CheckSettings: settings}}
 }
 
 func applyClientLimits(route *routev3.Route, rule *lb.Rule) {

@@ -15,7 +15,6 @@ import (
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -341,16 +340,6 @@ func TestRestartedProxyResendsNothing(t *testing.T) {
 	f.connect(server, dir)
 	f.apply(host)
 	f.expect("updates", f.takeUpdates())
-}
-
-func TestMetricsCountRequestsPerTenant(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	startServer(t, Options{Registerer: registry}, &layer7.Config{})
-	families, err := registry.Gather()
-	must(t, err)
-	if len(families) != 1 || len(families[0].Metric) != 1 || families[0].Metric[0].Counter.GetValue() != 7 {
-		t.Errorf("got %v, want one counter with the value 7", families)
-	}
 }
 
 // Envoy can reject a secret between two updates. If it then unsubscribes, no answer clears the error.

@@ -57,7 +57,7 @@ var mergeFilter = httpFilter{name: "merge-slashes", config: &extauthzv3.ExtAuthz
 // on if there are none. Any other filter is assumed to keep the settings of the first route.
 var rematchingFilters = []string{
 	deniedSourcesFilter.name, ruleSourcesFilter.name, corsFilter.name, authenticationFilter.name, sessionFilter.name,
-	headerAliasesFilter.name,
+	headerAliasesFilter.name, passwordFilter.name,
 	bufferBodyFilter.name, // It has no settings, and does no harm to a route that would stream.
 }
 
@@ -165,8 +165,8 @@ func filtersForAll(routes []*routev3.Route) (map[string]*anypb.Any, bool) {
 	return filters, true
 }
 
-// answerRematch answers mergeFilter, and authenticationFilter if the request has continued on a route
-// without authentication. It returns nil for other questions.
+// answerRematch answers mergeFilter, and authenticationFilter or passwordFilter if the request has continued on a
+// route without that filter. It returns nil for other questions.
 func answerRematch(in *authv3.AttributeContext) *authv3.CheckResponse {
 	allowed := &authv3.OkHttpResponse{}
 	switch settings := in.GetContextExtensions(); {

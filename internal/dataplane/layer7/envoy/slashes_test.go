@@ -76,11 +76,11 @@ func TestMergedRequestSkipsNoRestriction(t *testing.T) {
 		// continues is false if the client is redirected instead.
 		continues bool
 	}{
-		ruleSourcesFilter.name:    {lb.Rule{Sources: peerRange}, true},
-		deniedSourcesFilter.name:  {lb.Rule{DeniedSources: peerRange}, true},
-		authenticationFilter.name: {*passwordRule(), true},
-		headerAliasesFilter.name:  {lb.Rule{RequestHeaders: lb.HeaderChanges{Remove: []string{"x-role"}}}, true},
-		clientLimitsFilter.name:   {lb.Rule{ClientLimits: &lb.ClientLimits{ConcurrentRequests: 1}}, false},
+		ruleSourcesFilter.name:   {lb.Rule{Sources: peerRange}, true},
+		deniedSourcesFilter.name: {lb.Rule{DeniedSources: peerRange}, true},
+		passwordFilter.name:      {*passwordRule(), true},
+		headerAliasesFilter.name: {lb.Rule{RequestHeaders: lb.HeaderChanges{Remove: []string{"x-role"}}}, true},
+		clientLimitsFilter.name:  {lb.Rule{ClientLimits: &lb.ClientLimits{ConcurrentRequests: 1}}, false},
 	} {
 		c.rule.Match = lb.Match{PathType: lb.PathPrefix, Path: "/admin"}
 		enabled := slashRouteFor(t, c.rule).GetTypedPerFilterConfig()

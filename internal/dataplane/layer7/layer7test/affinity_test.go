@@ -75,6 +75,7 @@ func testHeaderAffinity(e *env) {
 
 func testHashAffinity(e *env) {
 	e.pods("a", "b", "c")
+	e.backends[backendID("web")].Hashed = true
 	e.apply(e.host("a.test", e.all("web", func(r *lb.Rule) { r.Affinity = &lb.Affinity{HashKey: "${param.document}"} })))
 
 	used := map[string]bool{}

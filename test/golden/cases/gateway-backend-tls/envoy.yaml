@@ -219,6 +219,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -330,6 +331,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -357,6 +359,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -364,6 +392,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -633,6 +662,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -680,7 +710,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -957,7 +987,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1039,7 +1069,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts

@@ -266,6 +266,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -377,6 +378,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -404,6 +406,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -411,6 +439,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -680,6 +709,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -904,6 +934,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1015,6 +1046,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1042,6 +1074,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1049,6 +1107,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1318,6 +1377,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1543,6 +1603,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1654,6 +1715,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1681,6 +1743,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1688,6 +1776,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1957,6 +2046,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -2143,7 +2233,7 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
@@ -2273,7 +2363,7 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
@@ -2403,7 +2493,7 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
 ---
 '@type': type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
@@ -2428,7 +2518,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2441,7 +2531,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2455,7 +2545,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -219,6 +219,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -330,6 +331,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -357,6 +359,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -364,6 +392,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -633,6 +662,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -680,7 +710,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -866,7 +896,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       path: /shop.Cart/Add
@@ -876,7 +906,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       headers:
@@ -891,7 +921,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       safe_regex:
@@ -902,7 +932,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       headers:
@@ -919,7 +949,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       headers:
@@ -933,7 +963,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - direct_response:
       status: 503
@@ -952,9 +982,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+        - name: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
           weight: 1
-        - name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+        - name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
   - match:
       path_separated_prefix: /shop.Half
@@ -964,9 +994,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
           weight: 1
-        - name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+        - name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
   - direct_response:
       status: 403
@@ -991,7 +1021,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       safe_regex:
@@ -1002,7 +1032,7 @@ virtual_hosts:
         key: via
         value: edge
     route:
-      cluster: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
       headers:
@@ -1016,9 +1046,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+        - name: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
           weight: 3
-        - name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+        - name: upgrade/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
           response_headers_to_remove:
           - server
           weight: 1
@@ -1030,9 +1060,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
           weight: 3
-        - name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+        - name: http/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
           response_headers_to_remove:
           - server
           weight: 1
@@ -1055,7 +1085,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1071,7 +1101,7 @@ typed_extension_protocol_options:
         initial_stream_window_size: 262144
         max_concurrent_streams: 128
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1098,7 +1128,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+name: http/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1140,7 +1170,7 @@ typed_extension_protocol_options:
         initial_stream_window_size: 262144
         max_concurrent_streams: 128
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1162,12 +1192,24 @@ circuit_breakers:
     max_requests: 10000
     max_retries: 10000
 common_lb_config:
-  healthy_panic_threshold: {}
+  healthy_panic_threshold:
+    value: 50
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
+outlier_detection:
+  base_ejection_time: 15s
+  consecutive_gateway_failure: 5
+  enforcing_consecutive_5xx: 0
+  enforcing_consecutive_gateway_failure: 100
+  enforcing_success_rate: 0
+  interval: 2s
+  max_ejection_percent: 50
+  max_ejection_time: 30s
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1178,8 +1220,12 @@ typed_extension_protocol_options:
       max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
+    outlier_detection:
+      error_matcher:
+        not_match:
+          any_match: true
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1206,7 +1252,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+name: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1219,7 +1265,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1246,7 +1292,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+name: upgrade/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -1285,7 +1331,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1307,12 +1353,24 @@ circuit_breakers:
     max_requests: 10000
     max_retries: 10000
 common_lb_config:
-  healthy_panic_threshold: {}
+  healthy_panic_threshold:
+    value: 50
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
+outlier_detection:
+  base_ejection_time: 15s
+  consecutive_gateway_failure: 5
+  enforcing_consecutive_5xx: 0
+  enforcing_consecutive_gateway_failure: 100
+  enforcing_success_rate: 0
+  interval: 2s
+  max_ejection_percent: 50
+  max_ejection_time: 30s
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1323,8 +1381,12 @@ typed_extension_protocol_options:
       max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
+    outlier_detection:
+      error_matcher:
+        not_match:
+          any_match: true
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1338,7 +1400,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+cluster_name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1348,7 +1410,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+cluster_name: http/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1358,12 +1420,12 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+cluster_name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
 endpoints:
 - {}
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30090-fb4f3537713fbe5553d0c6e9afe06dc7
+cluster_name: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1373,7 +1435,7 @@ endpoints:
           port_value: 30090
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30443-70f846b65291c306cad3f9e00fa34261
+cluster_name: upgrade/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1383,6 +1445,6 @@ endpoints:
           port_value: 30443
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/80-b44d83559b8c264bb444d54d4628a252
+cluster_name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
 endpoints:
 - {}

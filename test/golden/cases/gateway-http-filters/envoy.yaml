@@ -219,6 +219,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -330,6 +331,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -357,6 +359,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -364,6 +392,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -633,6 +662,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -680,7 +710,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -910,6 +940,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -1021,6 +1052,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -1048,6 +1080,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1055,6 +1113,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -1324,6 +1383,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -1371,7 +1431,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:8080
 per_connection_buffer_limit_bytes: 65536
@@ -1548,7 +1608,7 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+        - name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
           request_headers_to_add:
           - append_action: OVERWRITE_IF_EXISTS_OR_ADD
             header:
@@ -1570,7 +1630,7 @@ virtual_hosts:
       path_separated_prefix: /health
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       regex_rewrite:
         pattern:
           regex: ^(?:.*)$
@@ -1580,7 +1640,7 @@ virtual_hosts:
       path_separated_prefix: /mirror
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       request_mirror_policies:
       - cluster: mirror/prod/Route/filters-6bscplvbq3/shop/audit:81
         disable_shadow_host_suffix_append: true
@@ -1656,7 +1716,7 @@ virtual_hosts:
       path_separated_prefix: /v1
     name: prod/filters-6bscplvbq3
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       host_rewrite_literal: api.internal
       regex_rewrite:
         pattern:
@@ -1900,7 +1960,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1927,7 +1987,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1940,7 +2000,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1981,7 +2041,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2005,7 +2065,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -219,6 +219,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -330,6 +331,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -357,6 +359,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -364,6 +392,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -633,6 +662,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -680,7 +710,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -875,7 +905,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+      cluster: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
       timeout: 2s
   - match:
       headers:
@@ -885,7 +915,7 @@ virtual_hosts:
       path: /cart
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+      cluster: http/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
       timeout: 2s
   - match:
       headers:
@@ -896,14 +926,14 @@ virtual_hosts:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+      cluster: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
       timeout: 2s
   - match:
       safe_regex:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+      cluster: http/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
       timeout: 2s
   - match:
       headers:
@@ -925,7 +955,7 @@ virtual_hosts:
             regex: '[0-9]+'
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
+      cluster: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
       timeout: 0s
   - match:
       prefix: /
@@ -935,9 +965,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+        - name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
           weight: 9
-        - name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
+        - name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
           weight: 1
   typed_per_filter_config:
     dot-segments:
@@ -958,7 +988,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -971,7 +1001,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -998,7 +1028,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+name: http/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1014,7 +1044,7 @@ typed_extension_protocol_options:
         initial_stream_window_size: 262144
         max_concurrent_streams: 128
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1036,12 +1066,24 @@ circuit_breakers:
     max_requests: 10000
     max_retries: 10000
 common_lb_config:
-  healthy_panic_threshold: {}
+  healthy_panic_threshold:
+    value: 50
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
+outlier_detection:
+  base_ejection_time: 15s
+  consecutive_gateway_failure: 5
+  enforcing_consecutive_5xx: 0
+  enforcing_consecutive_gateway_failure: 100
+  enforcing_success_rate: 0
+  interval: 2s
+  max_ejection_percent: 50
+  max_ejection_time: 30s
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1052,8 +1094,12 @@ typed_extension_protocol_options:
       max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
+    outlier_detection:
+      error_matcher:
+        not_match:
+          any_match: true
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1080,7 +1126,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+name: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1093,7 +1139,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1107,7 +1153,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1117,7 +1163,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+cluster_name: http/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1127,7 +1173,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-fdeb2ddf169dafd98f5dd8b649250c99
+cluster_name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1137,7 +1183,7 @@ endpoints:
           port_value: 8080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30081-3827fc9f60a5fc189032d9f1ac44d501
+cluster_name: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -206,6 +206,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -317,6 +318,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -344,6 +346,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -351,6 +379,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -620,6 +649,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -818,7 +848,7 @@ virtual_hosts:
       prefix: /
     name: prod/granted-o5hocnxeqv
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
 - domains:
   - other-kind.example.com
@@ -874,7 +904,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -887,7 +917,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -901,7 +931,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -146,6 +146,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -251,6 +252,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -421,6 +423,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -532,6 +535,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -559,6 +563,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -566,6 +596,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -835,6 +866,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1014,7 +1046,7 @@ virtual_hosts:
       prefix: /
     name: prod/web-ljg37vwo3m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
 - domains:
   - '*.db.example.com'
@@ -1075,7 +1107,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1102,7 +1134,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1115,7 +1147,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1162,7 +1194,7 @@ endpoints:
           port_value: 30432
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

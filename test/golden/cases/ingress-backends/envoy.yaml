@@ -262,6 +262,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -276,7 +277,8 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                prefix: x-envoy-
+                safe_regex:
+                  regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
           - remove: x-original-forwarded-for
           - remove: x-forwarded-host
           - remove: x-forwarded-port
@@ -299,48 +301,6 @@ filter_chains:
           - remove: x-original-uri
           - remove: x-original-url
           - remove: x-rewrite-url
-          - remove_on_match:
-              key_matcher:
-                contains: _
-          - remove_on_match:
-              key_matcher:
-                contains: .
-          - remove_on_match:
-              key_matcher:
-                contains: '!'
-          - remove_on_match:
-              key_matcher:
-                contains: '#'
-          - remove_on_match:
-              key_matcher:
-                contains: $
-          - remove_on_match:
-              key_matcher:
-                contains: '%'
-          - remove_on_match:
-              key_matcher:
-                contains: '&'
-          - remove_on_match:
-              key_matcher:
-                contains: ''''
-          - remove_on_match:
-              key_matcher:
-                contains: '*'
-          - remove_on_match:
-              key_matcher:
-                contains: +
-          - remove_on_match:
-              key_matcher:
-                contains: ^
-          - remove_on_match:
-              key_matcher:
-                contains: '`'
-          - remove_on_match:
-              key_matcher:
-                contains: '|'
-          - remove_on_match:
-              key_matcher:
-                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -415,6 +375,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -442,6 +403,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -449,6 +436,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -718,6 +706,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -765,7 +754,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -922,6 +911,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -936,7 +926,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -959,48 +950,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1075,6 +1024,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1102,6 +1052,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1109,6 +1085,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1378,6 +1355,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1530,6 +1508,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1677,13 +1656,13 @@ virtual_hosts:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+      cluster: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
   - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+      cluster: http/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
 - domains:
   - h2c.example.com
@@ -1706,13 +1685,13 @@ virtual_hosts:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+      cluster: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+      cluster: http/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
 - domains:
   - https.example.com
@@ -1731,7 +1710,7 @@ virtual_hosts:
       prefix: /
     name: prod/https-ntjtzd7get
     route:
-      cluster: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
+      cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1754,7 +1733,7 @@ virtual_hosts:
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
+      cluster: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1919,13 +1898,13 @@ virtual_hosts:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+      cluster: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
   - match:
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
-      cluster: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+      cluster: http/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
 - domains:
   - h2c.example.com
@@ -1943,13 +1922,13 @@ virtual_hosts:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+      cluster: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
   - match:
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
-      cluster: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+      cluster: http/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
 - domains:
   - https.example.com
@@ -1963,7 +1942,7 @@ virtual_hosts:
       prefix: /
     name: prod/https-ntjtzd7get
     route:
-      cluster: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
+      cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1996,7 +1975,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/passthrough-jrbkdazrms
     route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2028,7 +2007,7 @@ virtual_hosts:
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
+      cluster: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2062,7 +2041,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2089,7 +2068,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
+name: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -2128,7 +2107,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2155,7 +2134,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+name: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2168,7 +2147,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2195,7 +2174,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+name: http/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -2237,7 +2216,7 @@ typed_extension_protocol_options:
         initial_stream_window_size: 262144
         max_concurrent_streams: 128
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2264,7 +2243,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+name: http/prod/shared/30082-c65ff346b4b72be4990176064685c75e
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2280,7 +2259,7 @@ typed_extension_protocol_options:
         initial_stream_window_size: 262144
         max_concurrent_streams: 128
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2302,12 +2281,24 @@ circuit_breakers:
     max_requests: 10000
     max_retries: 10000
 common_lb_config:
-  healthy_panic_threshold: {}
+  healthy_panic_threshold:
+    value: 50
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
+outlier_detection:
+  base_ejection_time: 15s
+  consecutive_gateway_failure: 5
+  enforcing_consecutive_5xx: 0
+  enforcing_consecutive_gateway_failure: 100
+  enforcing_success_rate: 0
+  interval: 2s
+  max_ejection_percent: 50
+  max_ejection_time: 30s
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2318,8 +2309,12 @@ typed_extension_protocol_options:
       max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
+    outlier_detection:
+      error_matcher:
+        not_match:
+          any_match: true
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2369,7 +2364,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+name: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
 per_connection_buffer_limit_bytes: 65536
 transport_socket:
   name: tls
@@ -2408,7 +2403,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2435,7 +2430,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+name: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2448,7 +2443,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2472,7 +2467,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-eeb91f182a1ae9ea4824b52143b5406d
+cluster_name: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2482,7 +2477,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+cluster_name: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2492,7 +2487,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+cluster_name: http/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2502,7 +2497,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+cluster_name: http/prod/shared/30082-c65ff346b4b72be4990176064685c75e
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2512,7 +2507,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-cb3ded98fad5853d4a67c1e6f8e40263
+cluster_name: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2537,7 +2532,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-29c2e6df2b2b74831f410db42aae7dc2
+cluster_name: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2547,7 +2542,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: upgrade/prod/shared/30082-8d4a002b474d2c715598a7d6fedb48b7
+cluster_name: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
 endpoints:
 - lb_endpoints:
   - endpoint:

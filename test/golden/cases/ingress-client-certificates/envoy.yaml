@@ -268,6 +268,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -282,7 +283,8 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                prefix: x-envoy-
+                safe_regex:
+                  regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
           - remove: x-original-forwarded-for
           - remove: x-forwarded-host
           - remove: x-forwarded-port
@@ -305,48 +307,6 @@ filter_chains:
           - remove: x-original-uri
           - remove: x-original-url
           - remove: x-rewrite-url
-          - remove_on_match:
-              key_matcher:
-                contains: _
-          - remove_on_match:
-              key_matcher:
-                contains: .
-          - remove_on_match:
-              key_matcher:
-                contains: '!'
-          - remove_on_match:
-              key_matcher:
-                contains: '#'
-          - remove_on_match:
-              key_matcher:
-                contains: $
-          - remove_on_match:
-              key_matcher:
-                contains: '%'
-          - remove_on_match:
-              key_matcher:
-                contains: '&'
-          - remove_on_match:
-              key_matcher:
-                contains: ''''
-          - remove_on_match:
-              key_matcher:
-                contains: '*'
-          - remove_on_match:
-              key_matcher:
-                contains: +
-          - remove_on_match:
-              key_matcher:
-                contains: ^
-          - remove_on_match:
-              key_matcher:
-                contains: '`'
-          - remove_on_match:
-              key_matcher:
-                contains: '|'
-          - remove_on_match:
-              key_matcher:
-                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -421,6 +381,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -448,6 +409,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -455,6 +442,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -724,6 +712,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -771,7 +760,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -928,6 +917,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -942,7 +932,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -965,48 +956,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1081,6 +1030,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1108,6 +1058,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1115,6 +1091,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1384,6 +1361,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1591,6 +1569,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1605,7 +1584,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -1628,48 +1608,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1744,6 +1682,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1771,6 +1710,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1778,6 +1743,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -2047,6 +2013,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -2254,6 +2221,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -2268,7 +2236,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -2291,48 +2260,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -2436,6 +2363,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -2463,6 +2391,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -2470,6 +2424,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -2739,6 +2694,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -3155,7 +3111,7 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3165,7 +3121,7 @@ virtual_hosts:
       path_separated_prefix: /docs
     name: prod/docs-ndzasnwqyd
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3175,7 +3131,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/api-on5ebopynp
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3386,7 +3342,7 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/solver-dhx4tdotd5
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3437,7 +3393,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -3450,7 +3406,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -3464,7 +3420,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

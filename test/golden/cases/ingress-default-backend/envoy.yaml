@@ -262,6 +262,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -276,7 +277,8 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                prefix: x-envoy-
+                safe_regex:
+                  regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
           - remove: x-original-forwarded-for
           - remove: x-forwarded-host
           - remove: x-forwarded-port
@@ -299,48 +301,6 @@ filter_chains:
           - remove: x-original-uri
           - remove: x-original-url
           - remove: x-rewrite-url
-          - remove_on_match:
-              key_matcher:
-                contains: _
-          - remove_on_match:
-              key_matcher:
-                contains: .
-          - remove_on_match:
-              key_matcher:
-                contains: '!'
-          - remove_on_match:
-              key_matcher:
-                contains: '#'
-          - remove_on_match:
-              key_matcher:
-                contains: $
-          - remove_on_match:
-              key_matcher:
-                contains: '%'
-          - remove_on_match:
-              key_matcher:
-                contains: '&'
-          - remove_on_match:
-              key_matcher:
-                contains: ''''
-          - remove_on_match:
-              key_matcher:
-                contains: '*'
-          - remove_on_match:
-              key_matcher:
-                contains: +
-          - remove_on_match:
-              key_matcher:
-                contains: ^
-          - remove_on_match:
-              key_matcher:
-                contains: '`'
-          - remove_on_match:
-              key_matcher:
-                contains: '|'
-          - remove_on_match:
-              key_matcher:
-                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -415,6 +375,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -442,6 +403,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -449,6 +436,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -718,6 +706,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -765,7 +754,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -922,6 +911,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -936,7 +926,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -959,48 +950,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1075,6 +1024,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1102,6 +1052,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1109,6 +1085,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1378,6 +1355,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1585,6 +1563,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1599,7 +1578,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -1622,48 +1602,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1738,6 +1676,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1765,6 +1704,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1772,6 +1737,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -2041,6 +2007,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -2223,7 +2190,7 @@ virtual_hosts:
       prefix: /
     name: prod/others-34irvplxei
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2261,7 +2228,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2271,7 +2238,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2298,7 +2265,7 @@ virtual_hosts:
       prefix: /
     name: prod/others-34irvplxei
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2423,7 +2390,7 @@ virtual_hosts:
       prefix: /
     name: prod/others-34irvplxei
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2456,7 +2423,7 @@ virtual_hosts:
       path_separated_prefix: /api
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+      cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2466,7 +2433,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2521,7 +2488,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2534,7 +2501,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2561,7 +2528,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+name: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -2574,7 +2541,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -2588,7 +2555,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2598,7 +2565,7 @@ endpoints:
           port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30081-57fb1816d37187abfed7e2715e986145
+cluster_name: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
 endpoints:
 - lb_endpoints:
   - endpoint:

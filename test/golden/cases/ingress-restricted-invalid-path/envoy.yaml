@@ -249,6 +249,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -263,7 +264,8 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                prefix: x-envoy-
+                safe_regex:
+                  regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
           - remove: x-original-forwarded-for
           - remove: x-forwarded-host
           - remove: x-forwarded-port
@@ -286,48 +288,6 @@ filter_chains:
           - remove: x-original-uri
           - remove: x-original-url
           - remove: x-rewrite-url
-          - remove_on_match:
-              key_matcher:
-                contains: _
-          - remove_on_match:
-              key_matcher:
-                contains: .
-          - remove_on_match:
-              key_matcher:
-                contains: '!'
-          - remove_on_match:
-              key_matcher:
-                contains: '#'
-          - remove_on_match:
-              key_matcher:
-                contains: $
-          - remove_on_match:
-              key_matcher:
-                contains: '%'
-          - remove_on_match:
-              key_matcher:
-                contains: '&'
-          - remove_on_match:
-              key_matcher:
-                contains: ''''
-          - remove_on_match:
-              key_matcher:
-                contains: '*'
-          - remove_on_match:
-              key_matcher:
-                contains: +
-          - remove_on_match:
-              key_matcher:
-                contains: ^
-          - remove_on_match:
-              key_matcher:
-                contains: '`'
-          - remove_on_match:
-              key_matcher:
-                contains: '|'
-          - remove_on_match:
-              key_matcher:
-                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -402,6 +362,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -429,6 +390,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -436,6 +423,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -705,6 +693,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -752,7 +741,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -909,6 +898,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -923,7 +913,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -946,48 +937,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1062,6 +1011,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1089,6 +1039,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1096,6 +1072,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1365,6 +1342,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1572,7 +1550,7 @@ virtual_hosts:
         regex: (?i)(?:/admin).*
     name: prod/allow-list-luaqap66rm
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1604,7 +1582,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1636,7 +1614,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1664,7 +1642,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1847,7 +1825,7 @@ virtual_hosts:
         regex: (?i)(?:/admin).*
     name: prod/allow-list-luaqap66rm
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1879,7 +1857,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1906,7 +1884,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1929,7 +1907,7 @@ virtual_hosts:
       prefix: /
     name: prod/public-q7kywrik7m
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -1950,7 +1928,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1963,7 +1941,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -1977,7 +1955,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

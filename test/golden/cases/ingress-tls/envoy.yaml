@@ -306,6 +306,7 @@ filter_chains:
             grpc_service:
               envoy_grpc:
                 cluster_name: fairlead.xds
+                skip_envoy_headers: true
             log_name: live
       access_log_options:
         access_log_flush_interval: 0.500s
@@ -320,7 +321,8 @@ filter_chains:
           mutations:
           - remove_on_match:
               key_matcher:
-                prefix: x-envoy-
+                safe_regex:
+                  regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
           - remove: x-original-forwarded-for
           - remove: x-forwarded-host
           - remove: x-forwarded-port
@@ -343,48 +345,6 @@ filter_chains:
           - remove: x-original-uri
           - remove: x-original-url
           - remove: x-rewrite-url
-          - remove_on_match:
-              key_matcher:
-                contains: _
-          - remove_on_match:
-              key_matcher:
-                contains: .
-          - remove_on_match:
-              key_matcher:
-                contains: '!'
-          - remove_on_match:
-              key_matcher:
-                contains: '#'
-          - remove_on_match:
-              key_matcher:
-                contains: $
-          - remove_on_match:
-              key_matcher:
-                contains: '%'
-          - remove_on_match:
-              key_matcher:
-                contains: '&'
-          - remove_on_match:
-              key_matcher:
-                contains: ''''
-          - remove_on_match:
-              key_matcher:
-                contains: '*'
-          - remove_on_match:
-              key_matcher:
-                contains: +
-          - remove_on_match:
-              key_matcher:
-                contains: ^
-          - remove_on_match:
-              key_matcher:
-                contains: '`'
-          - remove_on_match:
-              key_matcher:
-                contains: '|'
-          - remove_on_match:
-              key_matcher:
-                contains: "~"
       - name: path-length
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -459,6 +419,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             timeout: 5s
           transport_api_version: V3
       - disabled: true
@@ -486,6 +447,32 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
       - disabled: true
+        name: password
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+          allowed_headers:
+            patterns:
+            - exact: authorization
+          encode_raw_headers: true
+          grpc_service:
+            envoy_grpc:
+              cluster_name: fairlead.xds
+              skip_envoy_headers: true
+            initial_metadata:
+            - key: x-envoy-upstream-rq-per-try-timeout-ms
+              value: "0"
+            retry_policy:
+              num_retries: 184
+              retry_back_off:
+                base_interval: 0.100s
+                max_interval: 1s
+              retry_on: connect-failure,refused-stream,reset-before-request,reset
+            timeout: 155s
+          status_on_error:
+            code: ServiceUnavailable
+          transport_api_version: V3
+          validate_mutations: true
+      - disabled: true
         name: authentication
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -493,6 +480,7 @@ filter_chains:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
             initial_metadata:
             - key: x-envoy-upstream-rq-per-try-timeout-ms
               value: "0"
@@ -762,6 +750,7 @@ filter_chains:
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+          dynamic_stats: false
           suppress_envoy_headers: true
       http_protocol_options:
         accept_http_10: true
@@ -809,7 +798,7 @@ filter_chains:
 listener_filters:
 - name: first-request
   typed_config:
-    '@type': type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector
+    '@type': type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector
 listener_filters_timeout: 10s
 name: 192.0.2.1:80
 per_connection_buffer_limit_bytes: 65536
@@ -966,6 +955,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -980,7 +970,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -1003,48 +994,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1119,6 +1068,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1146,6 +1096,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1153,6 +1129,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -1422,6 +1399,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -1629,6 +1607,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -1643,7 +1622,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -1666,48 +1646,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1782,6 +1720,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -1809,6 +1748,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -1816,6 +1781,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -2085,6 +2051,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -2292,6 +2259,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -2306,7 +2274,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -2329,48 +2298,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -2445,6 +2372,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -2472,6 +2400,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -2479,6 +2433,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -2748,6 +2703,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -2955,6 +2911,7 @@ filters:
           grpc_service:
             envoy_grpc:
               cluster_name: fairlead.xds
+              skip_envoy_headers: true
           log_name: live
     access_log_options:
       access_log_flush_interval: 0.500s
@@ -2969,7 +2926,8 @@ filters:
         mutations:
         - remove_on_match:
             key_matcher:
-              prefix: x-envoy-
+              safe_regex:
+                regex: (?:x-envoy-|[-a-z0-9]*[_.!#$%&'*+^`|~])\C*
         - remove: x-original-forwarded-for
         - remove: x-forwarded-host
         - remove: x-forwarded-port
@@ -2992,48 +2950,6 @@ filters:
         - remove: x-original-uri
         - remove: x-original-url
         - remove: x-rewrite-url
-        - remove_on_match:
-            key_matcher:
-              contains: _
-        - remove_on_match:
-            key_matcher:
-              contains: .
-        - remove_on_match:
-            key_matcher:
-              contains: '!'
-        - remove_on_match:
-            key_matcher:
-              contains: '#'
-        - remove_on_match:
-            key_matcher:
-              contains: $
-        - remove_on_match:
-            key_matcher:
-              contains: '%'
-        - remove_on_match:
-            key_matcher:
-              contains: '&'
-        - remove_on_match:
-            key_matcher:
-              contains: ''''
-        - remove_on_match:
-            key_matcher:
-              contains: '*'
-        - remove_on_match:
-            key_matcher:
-              contains: +
-        - remove_on_match:
-            key_matcher:
-              contains: ^
-        - remove_on_match:
-            key_matcher:
-              contains: '`'
-        - remove_on_match:
-            key_matcher:
-              contains: '|'
-        - remove_on_match:
-            key_matcher:
-              contains: "~"
     - name: path-length
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -3108,6 +3024,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           timeout: 5s
         transport_api_version: V3
     - disabled: true
@@ -3135,6 +3052,32 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
     - disabled: true
+      name: password
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+        allowed_headers:
+          patterns:
+          - exact: authorization
+        encode_raw_headers: true
+        grpc_service:
+          envoy_grpc:
+            cluster_name: fairlead.xds
+            skip_envoy_headers: true
+          initial_metadata:
+          - key: x-envoy-upstream-rq-per-try-timeout-ms
+            value: "0"
+          retry_policy:
+            num_retries: 184
+            retry_back_off:
+              base_interval: 0.100s
+              max_interval: 1s
+            retry_on: connect-failure,refused-stream,reset-before-request,reset
+          timeout: 155s
+        status_on_error:
+          code: ServiceUnavailable
+        transport_api_version: V3
+        validate_mutations: true
+    - disabled: true
       name: authentication
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -3142,6 +3085,7 @@ filters:
         grpc_service:
           envoy_grpc:
             cluster_name: fairlead.xds
+            skip_envoy_headers: true
           initial_metadata:
           - key: x-envoy-upstream-rq-per-try-timeout-ms
             value: "0"
@@ -3411,6 +3355,7 @@ filters:
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+        dynamic_stats: false
         suppress_envoy_headers: true
     http_protocol_options:
       accept_http_10: true
@@ -3628,7 +3573,7 @@ virtual_hosts:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3669,7 +3614,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3706,7 +3651,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3716,7 +3661,7 @@ virtual_hosts:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3757,7 +3702,7 @@ virtual_hosts:
       prefix: /
     name: prod/forced-redirect-6r6qacuhpi
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3767,7 +3712,7 @@ virtual_hosts:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3808,7 +3753,7 @@ virtual_hosts:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3818,7 +3763,7 @@ virtual_hosts:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3867,7 +3812,7 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3877,7 +3822,7 @@ virtual_hosts:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -3887,7 +3832,7 @@ virtual_hosts:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -4217,7 +4162,7 @@ virtual_hosts:
       prefix: /
     name: prod/no-redirect-zegmpzgvuv
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -4268,7 +4213,7 @@ virtual_hosts:
       path_separated_prefix: /.well-known/acme-challenge/token
     name: prod/shop-bnsvh5bsiz
     route:
-      cluster: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+      cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -4353,7 +4298,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -4366,7 +4311,7 @@ typed_extension_protocol_options:
     explicit_http_config:
       http_protocol_options: {}
     retry_policy:
-      host_selection_retry_max_attempts: "10"
+      host_selection_retry_max_attempts: "100"
       num_retries: 2
       retry_host_predicate:
       - name: envoy.retry_host_predicates.previous_hosts
@@ -4380,7 +4325,7 @@ upstream_bind_config:
     name: "25"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-cbf33354bb6e35af9e50592e42121928
+cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
 endpoints:
 - lb_endpoints:
   - endpoint:

@@ -82,7 +82,7 @@ spec:
       cors: {style: Ingress, allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
         wildcardDepth: AnyLabels, answerAllPreflights: true}
   backends:
-  - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s, serverName: a,
+  - {name: web, selector: {a: b}, port: 30080, ipFamily: IPv4, protocol: HTTP2, nodePort: true, connectTimeout: 5s, balancing: {algorithm: RoundRobin, slowStart: 1m0s}, serverName: a,
     skipProbes: true, tls: {serverName: a, caBundle: a, subjectAltNames: [a], clientCertificate: a}}
 status:
   observedGeneration: 1

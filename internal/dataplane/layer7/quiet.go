@@ -1,0 +1,67 @@
+package layer7
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/socketmem"
+)
+
+// To list the Server's sockets, the kernel walks those of all programs, even in other network namespaces. The Server's own
+// counts are cheap. While they show that no limit is near, the list only updates metrics, and the proxy reads it rarely.
+const (
+	// The pause after such a list is a multiple of the time that it took.
+	quietPauseFactor = 500
+	maxQuietPause    = 15 * time.Second
+	// fullSocketBytes is more than the buffers of a socket hold with the usual net.ipv4.tcp_rmem.
+	fullSocketBytes = 8 << 20
+)
+
+// listingPacer holds the results of the last round that listed the sockets.
+type listingPacer struct {
+	// next is when the metrics need another list.
+	next time.Time
+	// wasQuiet is true if the round left the Server without refusals and reports.
+	wasQuiet bool
+}
+
+// canSkipRound reports whether l.load rules out that a round would reset or refuse anything.
+func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
+	load := l.load
+	if load.MemoryLimit == 0 || !l.listings.wasQuiet || now.After(l.listings.next) {
+		return false
+	}
+
+	sockets := load.Connections
+	for _, tenant := range load.Tenants {
+		sockets += max(tenant.Requests, tenant.BackendConnections)
+	}
+	return sockets < l.lowestLimit(settings)/2 && l.buffers.isFarFromLimit(load, socketBytesBound(sockets))
+}
+
+// lowestLimit returns the fewest connections at which a tenant or a client is refused, or 0 if a quota has changed.
+func (l *limiters) lowestLimit(settings *limitSettings) int {
+	lowest := cmp.Or(l.connections.perClient, math.MaxInt)
+	for id, quota := range settings.quotas {
+		if !l.connections.knowsQuota(id, quota) {
+			return 0
+		}
+		lowest = min(lowest, l.connections.usage[id].Limit)
+	}
+	return lowest
+}
+
+// socketBytesBound returns the most memory that a number of the host's sockets can be holding.
+func socketBytesBound(sockets int) int64 {
+	bound := int64(sockets) * fullSocketBytes
+	if all, known := socketmem.HostUsage(); known {
+		return min(bound, int64(all))
+	}
+	return bound
+}
+
+// isFarFromLimit reports whether decide would not even ask for reports if the sockets held socketBytes.
+func (b *bufferLimiter) isFarFromLimit(load Load, socketBytes int64) bool {
+	return !b.needsReports(load, max(socketBytes, load.SocketBytes))
+}

@@ -1,0 +1,56 @@
+package layer7
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/model/lb"
+)
+
+func TestRoundIsSkippedOnlyFarFromAllLimits(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		change func(*limiters, *limitSettings)
+		want   bool
+	}{
+		"few connections":      {func(*limiters, *limitSettings) {}, true},
+		"half of a quota":      {func(l *limiters, _ *limitSettings) { l.load.Connections = 10 }, false},
+		"requests":             {func(l *limiters, _ *limitSettings) { l.load.Tenants["blue"] = TenantLoad{Requests: 10} }, false},
+		"limit for a client":   {func(l *limiters, _ *limitSettings) { l.connections.perClient = 2 }, false},
+		"growing heap":         {func(l *limiters, _ *limitSettings) { l.load.MemoryPercent = growthPercent }, false},
+		"full sockets":         {func(l *limiters, _ *limitSettings) { l.load.SocketBytes = 1 << 29 }, false},
+		"refusals in force":    {func(l *limiters, _ *limitSettings) { l.listings.wasQuiet = false }, false},
+		"outdated metrics":     {func(l *limiters, _ *limitSettings) { l.listings.next = now.Add(-1) }, false},
+		"Server without count": {func(l *limiters, _ *limitSettings) { l.load.MemoryLimit = 0 }, false},
+		"new quota":            {func(_ *limiters, s *limitSettings) { s.quotas = map[lb.TenantID]lb.Limits{"blue": {Connections: 30}} }, false},
+	} {
+		settings := &limitSettings{quotas: map[lb.TenantID]lb.Limits{"blue": {Connections: 20}}}
+		l := &limiters{
+			buffers:  newBufferLimiter(1 << 40),
+			load:     Load{MemoryLimit: 2 << 30, Connections: 1, Tenants: map[lb.TenantID]TenantLoad{}},
+			listings: listingPacer{next: now.Add(time.Second), wasQuiet: true},
+		}
+		l.connections.decide(settings.quotas, nil, Load{}, 10_000)
+
+		c.change(l, settings)
+		if got := l.canSkipRound(settings, now); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestLowerQuotaKeepsConnectionsFromSkippedRounds(t *testing.T) {
+	open := map[lb.TenantID][]connection{}
+	for port := range uint16(5) {
+		open["blue"] = append(open["blue"], connection{remote: netip.AddrPortFrom(netip.IPv6Loopback(), port)})
+	}
+
+	var a admission
+	a.decide(map[lb.TenantID]lb.Limits{"blue": {Connections: 100}}, nil, Load{}, 10_000)
+	a.skippedRounds = true
+	v := a.decide(map[lb.TenantID]lb.Limits{"blue": {Connections: 2}}, open, Load{}, 10_000)
+	if len(v.resets) > 0 || !v.refusals["blue"].Connections {
+		t.Errorf("got %d resets and the refusal %+v, want only new connections refused", len(v.resets), v.refusals["blue"])
+	}
+}
