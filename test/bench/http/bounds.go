@@ -31,6 +31,13 @@ var (
 	idleBounds          = report.AtMost(0.25, 0.3)
 )
 
+// The percentage of requests that one bad Pod of six affects.
+var (
+	hangingPodBounds   = report.AtMost(5, 5).AtEverySize()
+	resettingPodBounds = report.AtMost(2, 2).AtEverySize()
+	badPodControl      = report.Control(12)
+)
+
 // Instructions of Envoy's worker for a plain request, in thousands.
 var instructionBounds = report.AtMost(report.NoGoal, 1000)
 
@@ -69,6 +76,7 @@ var (
 	envoyChangedMemoryBounds = report.AtMost(450, 800)             // 726 MiB
 	envoyNoisyMemoryBounds   = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
 	proxyMemoryBounds        = report.AtMost(300, 225)             // 201 MB
+	proxyHeapBounds          = report.AtMost(report.NoGoal, 22)    // X
 	metricsMemoryBounds      = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
 )
 

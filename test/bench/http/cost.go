@@ -11,7 +11,8 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/test/bench/report"
-	"fairlead.dev/fairlead/test/bench/stats"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 type protocol string
@@ -56,7 +57,7 @@ func (b *bench) cost() {
 	previous.applyServices(2)
 	b.startBackend(2)
 	for _, build := range []*bench{previous, b} {
-		build.applyCertificate(hostname("*"))
+		build.applyWildcardCertificate()
 		build.applyUsers()
 	}
 
@@ -81,6 +82,12 @@ func (b *bench) cost() {
 			b.profileKind(kind)
 		}
 	}
+}
+
+// applyWildcardCertificate creates the Secret "shop". With ECDSA, a sample's handshakes take little of its time.
+func (b *bench) applyWildcardCertificate() {
+	meta := metav1.ObjectMeta{Namespace: v1.NamespaceDefault, Name: "shop"}
+	must(b.tenant.API.Create(b.ctx, &v1.Secret{ObjectMeta: meta, Type: v1.SecretTypeTLS, Data: value(newKeyPair(hostname("*")))}))
 }
 
 func (b *bench) serveKind(kind routeKind) variant {
@@ -120,7 +127,7 @@ func (b *bench) instructions() {
 
 	b.start("instructions")
 	b.startBackend(1)
-	b.applyCertificate(hostname("*"))
+	b.applyWildcardCertificate()
 	v := b.serveKind(routeKinds[0])
 
 	must(b.envoy.Kill())
@@ -149,8 +156,9 @@ func (b *bench) instructions() {
 			counts = append(counts, busiestWorker(prefix, round+1)/requests/1000)
 		}
 	}
-	details := fmt.Sprintf("%.1f to %.1f in %d rounds", slices.Min(counts), slices.Max(counts), rounds)
-	b.results.Add("Envoy's instructions for a plain request", "thousand", stats.Median(counts), instructionBounds, details)
+	// The worker's periodic tasks can only add to a round.
+	details := fmt.Sprintf("the lowest of %d rounds; the highest had %.1f", rounds, slices.Max(counts))
+	b.results.Add("Envoy's instructions for a plain request", "thousand", slices.Min(counts), instructionBounds, details)
 }
 
 // busiestWorker returns the highest count of instructions among the threads in one of Callgrind's dumps. It skips

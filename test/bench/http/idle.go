@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -29,6 +30,7 @@ const idleService = `{apiVersion: v1, kind: Service, metadata: {name: dns},
 // idle compares the CPU time of a proxy with one idle client, beside many connections of other programs, with
 // that of an older build. The builds take turns, because a host can have only one proxy with nftables.
 func (b *bench) idle() {
+	must(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0))
 	b.start("idle")
 	b.startBackend(1)
 	host := hostname("shop")
@@ -36,7 +38,10 @@ func (b *bench) idle() {
 	url := "http://" + netip.AddrPortFrom(b.address(), httpPort).String()
 	b.await(url, host)
 	must(b.apply(b.tenant.Cluster, idleService))
-	value(b.WaitForService(b.ctx, b.tenant, "dns"))
+	b.until("the address of the Service", func(ctx context.Context) error {
+		_, err := b.tenant.ServiceAddress(ctx, "dns")
+		return err
+	})
 
 	client := newClient(host, true)
 	defer client.CloseIdleConnections()

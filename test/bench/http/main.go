@@ -130,6 +130,7 @@ func (b *bench) run(parts []string) (err error) {
 			"metrics":        b.metrics,
 			"cost":           b.cost,
 			"instructions":   b.instructions,
+			"balancing":      b.balancing,
 			"idle":           b.idle,
 			"accuracy":       b.accuracy,
 			"top":            b.top,

@@ -28,17 +28,14 @@ type meteredEnvoy struct {
 	server  *envoy.Server
 	address netip.Addr
 	sockets string
+	backend *layer7.Backend
 }
 
 const meteredTenant lb.TenantID = "tenant-prod-eu"
 
 // metrics compares an Envoy that counts the requests of each Route with one that does not.
 func (b *bench) metrics() {
-	b.Fleet = &fleet.Fleet{Dir: value(os.MkdirTemp("", "metrics"))}
-	defer func() {
-		_ = os.RemoveAll(b.Dir)
-		b.Fleet = nil
-	}()
+	defer b.startWithoutClusters()()
 	b.startNginx(1)
 
 	without := b.startMetered("127.0.0.2", envoy.Options{DisableCounters: true})
@@ -48,6 +45,15 @@ func (b *bench) metrics() {
 
 	b.metricsThroughput(without, with)
 	b.metricsMemory(without, with)
+}
+
+// startWithoutClusters prepares a part that needs only a directory.
+func (b *bench) startWithoutClusters() (cleanUp func()) {
+	b.Fleet = &fleet.Fleet{Dir: value(os.MkdirTemp("", "bench"))}
+	return func() {
+		_ = os.RemoveAll(b.Dir)
+		b.Fleet = nil
+	}
 }
 
 func (b *bench) metricsThroughput(without, with *meteredEnvoy) {
@@ -120,6 +126,7 @@ func (b *bench) startMetered(address string, o envoy.Options) *meteredEnvoy {
 		server:  value(envoy.New(o)),
 		address: netip.MustParseAddr(address),
 		sockets: o.SocketDir,
+		backend: &layer7.Backend{Endpoints: []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), firstNodePort)}},
 	}
 	b.configureMetered(e, 1)
 	return e
@@ -141,9 +148,8 @@ func (b *bench) configureMetered(e *meteredEnvoy, routes int) {
 		hosts = append(hosts, &lb.Host{Name: meteredHost(i), Tenant: meteredTenant, Certificate: certificate, Rules: []*lb.Rule{rule}})
 	}
 
-	endpoint := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), firstNodePort)
 	config := &layer7.Config{
-		Backends:     map[lb.BackendID]*layer7.Backend{backend: {Endpoints: []netip.AddrPort{endpoint}}},
+		Backends:     map[lb.BackendID]*layer7.Backend{backend: e.backend},
 		Certificates: map[lb.CertificateID]*layer7.Certificate{certificate: meteredCertificate()},
 	}
 	for _, port := range []uint16{httpPort, httpsPort} {

@@ -64,6 +64,7 @@ func (b *bench) scale() {
 	b.addMemory("Envoy", b.envoy, envoyHTTPMemoryBounds, "MiB", 1<<20)
 	b.addMemory("fairlead proxy", b.Proxies[0].Process, proxyMemoryBounds, "MB", 1e6)
 	b.saveProfile("scale", "heap?gc=1")
+	b.results.Add(fmt.Sprintf("live heap of the proxy, for each of %d hosts", b.hosts), "kB", b.liveHeap()/float64(b.hosts)/1000, proxyHeapBounds, "")
 }
 
 // settle waits until the previous change is complete: the processes that handle routes have used at
@@ -90,6 +91,14 @@ func (b *bench) addMemory(name string, p *testkit.Process, bounds report.Bounds,
 	}
 	title := fmt.Sprintf("resident memory, %d hosts: %s", b.hosts, name)
 	b.results.Add(title, unit, field("VmRSS"), bounds, fmt.Sprintf("peak %.0f", field("VmHWM")))
+}
+
+var heapAllocLine = regexp.MustCompile(`# HeapAlloc = (\d+)`)
+
+// liveHeap returns the bytes that the first proxy keeps after a garbage collection. Its resident memory also depends on
+// when the last one ran.
+func (b *bench) liveHeap() float64 {
+	return value(strconv.ParseFloat(heapAllocLine.FindStringSubmatch(b.readProfile("heap?gc=1&debug=1"))[1], 64))
 }
 
 // raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota,

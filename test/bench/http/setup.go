@@ -87,14 +87,18 @@ func cpuTime(p *testkit.Process) time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// saveProfile keeps a profile of the first proxy if -dir is set. query follows /debug/pprof/ in its URL.
-func (b *bench) saveProfile(name, query string) {
-	if b.dir == "" {
-		return
-	}
+// readProfile returns a profile of the first proxy. query follows /debug/pprof/ in its URL.
+func (b *bench) readProfile(query string) string {
 	response := value(http.Get(fmt.Sprintf("http://%s/debug/pprof/%s", b.Proxies[0].Debug, query)))
 	defer response.Body.Close()
-	b.write(name+".pprof", string(value(io.ReadAll(response.Body))))
+	return string(value(io.ReadAll(response.Body)))
+}
+
+// saveProfile keeps a profile if -dir is set.
+func (b *bench) saveProfile(name, query string) {
+	if b.dir != "" {
+		b.write(name+".pprof", b.readProfile(query))
+	}
 }
 
 func binary(name string) string { return filepath.Join(value(testkit.ModuleRoot()), "bin", name) }
