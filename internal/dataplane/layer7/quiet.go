@@ -13,7 +13,7 @@ import (
 const (
 	// The pause after such a list is a multiple of the time that it took.
 	quietPauseFactor = 500
-	maxQuietPause    = 15 * time.Second
+	maxQuietPause    = time.Minute
 	// fullSocketBytes is more than the buffers of a socket hold with the usual net.ipv4.tcp_rmem.
 	fullSocketBytes = 8 << 20
 )
@@ -37,7 +37,7 @@ func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
 	for _, tenant := range load.Tenants {
 		sockets += max(tenant.Requests, tenant.BackendConnections)
 	}
-	return sockets < l.lowestLimit(settings)/2 && l.buffers.isFarFromLimit(load, socketBytesBound(sockets))
+	return sockets < l.lowestLimit(settings)/2 && l.buffers.isFarFromLimit(load, sockets)
 }
 
 // lowestLimit returns the fewest connections at which a tenant or a client is refused, or 0 if a quota has changed.
@@ -52,16 +52,13 @@ func (l *limiters) lowestLimit(settings *limitSettings) int {
 	return lowest
 }
 
-// socketBytesBound returns the most memory that a number of the host's sockets can be holding.
-func socketBytesBound(sockets int) int64 {
-	bound := int64(sockets) * fullSocketBytes
-	if all, known := socketmem.HostUsage(); known {
-		return min(bound, int64(all))
+// isFarFromLimit reports whether decide would not even ask for reports, whatever a number of sockets hold.
+func (b *bufferLimiter) isFarFromLimit(load Load, sockets int) bool {
+	fits := func(bytes int64) bool { return !b.needsReports(load, max(bytes, load.SocketBytes)) }
+	if fits(int64(sockets) * fullSocketBytes) {
+		return true
 	}
-	return bound
-}
-
-// isFarFromLimit reports whether decide would not even ask for reports if the sockets held socketBytes.
-func (b *bufferLimiter) isFarFromLimit(load Load, socketBytes int64) bool {
-	return !b.needsReports(load, max(socketBytes, load.SocketBytes))
+	// They cannot hold more than all sockets of the host.
+	all, known := socketmem.HostUsage()
+	return known && fits(int64(all))
 }

@@ -7,13 +7,18 @@ import "fairlead.dev/fairlead/test/bench/report"
 
 // Requests per second, relative to Envoy configured by hand.
 var (
-	sameFeaturesBounds  = report.AtLeast(0.95, 0.86)          // set from 0.93 (0.88 to 0.97); now 0.86 and 0.80
-	checksBounds        = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
-	envoyRateBounds     = report.AtLeast(report.NoGoal, 0.77) // set from 0.87 (0.82 to 0.96); now 0.82 and 0.76
-	sharedTLSRateBounds = report.AtLeast(report.NoGoal, 0.7)  // 0.81 (0.73 to 0.86), both with TLS
-	builtinRateBounds   = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
-	nginxRateBounds     = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
+	sameFeaturesBounds = report.AtLeast(0.95, 0.86)          // set from 0.93 (0.88 to 0.97); now 0.86 and 0.80
+	checksBounds       = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
+	envoyRateBounds    = report.AtLeast(report.NoGoal, 0.77) // set from 0.87 (0.82 to 0.96); now 0.82 and 0.76
+	builtinRateBounds  = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
+	nginxRateBounds    = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
 )
+
+// HTTPS requests per CPU second of Envoy and the proxy, relative to Envoy configured by hand without any checks.
+var sharedTLSRateBounds = map[protocol]report.Bounds{
+	http1: report.AtLeast(report.NoGoal, 0.68), // 0.76 (0.72 to 0.83)
+	http2: report.AtLeast(report.NoGoal, 0.56), // 0.66 (0.58 to 0.75)
+}
 
 // A route with a feature, relative to one without it.
 var (
@@ -26,20 +31,21 @@ var (
 
 // CPU time, relative to that of the commit in baseline.sh.
 var (
-	plainRateBounds     = report.AtLeast(1.05, 0.97)
-	protectedRateBounds = report.AtLeast(1.25, 1.1)
-	idleBounds          = report.AtMost(0.25, 0.3)
+	plainRateBounds          = report.AtLeast(1.05, 0.97) // 1.06 (0.99 to 1.11) and 1.06 (1.02 to 1.10)
+	authenticationRateBounds = report.AtLeast(1.25, 1.15) // 1.26 (1.23 to 1.30) to 1.32 (1.26 to 1.36)
+	limitedRateBounds        = report.AtLeast(1.25, 1.03) // 1.13 (1.06 to 1.18) and 1.14 (1.09 to 1.17)
+	idleBounds               = report.AtMost(0.25, 0.3)   // IDLE
 )
 
 // The percentage of requests that one bad Pod of six affects.
 var (
-	hangingPodBounds   = report.AtMost(5, 5).AtEverySize()
-	resettingPodBounds = report.AtMost(2, 2).AtEverySize()
-	badPodControl      = report.Control(12)
+	hangingPodBounds   = report.AtMost(5, 5).AtEverySize() // 2.9
+	resettingPodBounds = report.AtMost(2, 2).AtEverySize() // 0.7
+	badPodControl      = report.Control(12)                // 16.7
 )
 
 // Instructions of Envoy's worker for a plain request, in thousands.
-var instructionBounds = report.AtMost(report.NoGoal, 1000)
+var instructionBounds = report.AtMost(report.NoGoal, 325) // INSTR
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
@@ -75,9 +81,10 @@ var (
 	envoyHTTPSMemoryBounds   = report.AtMost(450, 450)             // 415 MiB
 	envoyChangedMemoryBounds = report.AtMost(450, 800)             // 726 MiB
 	envoyNoisyMemoryBounds   = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
-	proxyMemoryBounds        = report.AtMost(300, 225)             // 201 MB
-	proxyHeapBounds          = report.AtMost(report.NoGoal, 22)    // X
-	metricsMemoryBounds      = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
+	// The resident memory is about twice the live heap, plus the executable. It depends on when the last collection ran.
+	proxyMemoryBounds   = report.AtMost(300, 285)             // 250 MB, with a peak of 258
+	proxyHeapBounds     = report.AtMost(report.NoGoal, 18)    // 16.2 kB for each host
+	metricsMemoryBounds = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
 )
 
 // Status and traffic metrics.

@@ -42,9 +42,9 @@ type routeKind struct {
 
 var routeKinds = []routeKind{
 	{name: "plain", bounds: plainRateBounds},
-	{name: "password", annotations: []string{"auth-type", "basic", "auth-secret", "users"}, bounds: protectedRateBounds},
-	{name: "limit", annotations: []string{"limit-rps", "100000"}, bounds: protectedRateBounds},
-	{name: "authenticator", annotations: []string{"auth-url", "http://static-1.default.svc/check"}, bounds: protectedRateBounds},
+	{name: "password", annotations: []string{"auth-type", "basic", "auth-secret", "users"}, bounds: authenticationRateBounds},
+	{name: "limit", annotations: []string{"limit-rps", "100000"}, bounds: limitedRateBounds},
+	{name: "authenticator", annotations: []string{"auth-url", "http://static-1.default.svc/check"}, bounds: authenticationRateBounds},
 }
 
 // cost compares the CPU time that Envoy and the proxy together need for a request with that of an older build.

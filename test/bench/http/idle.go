@@ -19,8 +19,8 @@ const (
 	// holderConnections is within the usual limit on a process's open files.
 	holderConnections = 4000
 	idleRounds        = 3
-	// A sample begins after the proxy's initial scans, and covers its slowest periodic count.
-	idleWarmUp, idleSample = 5 * time.Second, 15 * time.Second
+	// A sample begins after the proxy's initial scans, which read all conntrack entries several times.
+	idleWarmUp, idleSample = 12 * time.Second, 20 * time.Second
 )
 
 // idleService has a UDP port, for which a proxy has further periodic work.

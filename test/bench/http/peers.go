@@ -117,7 +117,7 @@ func (b *bench) tls() {
 		for i, peer := range variants[1:] {
 			var bounds report.Bounds
 			if peers[i] == byHand {
-				bounds = sharedTLSRateBounds
+				bounds = sharedTLSRateBounds[protocol]
 			}
 			name := fmt.Sprintf("requests per CPU second over %s, relative to %s", protocol, peer.name)
 			b.addRatio(name, variants[0].rates, peer.rates, "requests", bounds)

@@ -114,12 +114,16 @@ func verdictsOf(variants []*variant) (verdicts []report.Verdict) {
 	return verdicts
 }
 
-// withBounds returns the variants that have bounds, and their baselines.
-func withBounds(variants []*variant) []*variant {
-	return slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool {
-		isBaseline := slices.ContainsFunc(variants, func(other *variant) bool { return other.baseline == v })
-		return v.baseline == nil && !isBaseline
-	})
+// undecided returns the variants whose results need more rounds, and their baselines. A baseline's other variants stay
+// too, so that their rounds remain aligned with it.
+func undecided(variants []*variant) []*variant {
+	needed := map[*variant]bool{}
+	for _, v := range variants {
+		if v.baseline != nil && v.bounds.EvaluateRatios(v.rates, v.baseline.rates).IsOpen() {
+			needed[v.baseline] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(variants), func(v *variant) bool { return !needed[v] && !needed[v.baseline] })
 }
 
 // addRates reports the requests per second of v, with its bounds if it has any.
@@ -197,8 +201,8 @@ func (b *bench) sampleInRounds(variants []*variant) {
 	order := slices.Clone(variants)
 	for round := 0; report.NeedsRound(round, b.rounds, verdictsOf(variants)...); round++ {
 		progress("round %d", round+1)
-		if round == b.rounds {
-			order = withBounds(order)
+		if round >= b.rounds {
+			order = undecided(order)
 		}
 		for _, v := range order {
 			b.sample(v)

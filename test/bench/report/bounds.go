@@ -104,6 +104,9 @@ type Verdict struct {
 	mayBeNoise bool
 }
 
+// IsOpen reports whether more rounds could change the verdict.
+func (v Verdict) IsOpen() bool { return v.Goal == Undecided || v.mayBeNoise }
+
 // Evaluate compares the interval with the goal, and the median with the limit. A limit already allows
 // for noise, so a wide interval cannot excuse a regression.
 func (b Bounds) Evaluate(x stats.Interval) Verdict {
@@ -161,6 +164,5 @@ func NeedsRound(done, planned int, verdicts ...Verdict) bool {
 	if done < planned {
 		return true
 	}
-	isOpen := func(v Verdict) bool { return v.Goal == Undecided || v.mayBeNoise }
-	return planned >= minRounds && done < maxExtension*planned && slices.ContainsFunc(verdicts, isOpen)
+	return planned >= minRounds && done < maxExtension*planned && slices.ContainsFunc(verdicts, Verdict.IsOpen)
 }
