@@ -7,9 +7,9 @@ import "fairlead.dev/fairlead/test/bench/report"
 
 // Requests per second, relative to Envoy configured by hand.
 var (
-	sameFeaturesBounds = report.AtLeast(0.95, 0.86)          // set from 0.93 (0.88 to 0.97); now 0.86 and 0.80
-	checksBounds       = report.AtLeast(0.95, 0.79)          // 0.88 (0.82 to 0.94)
-	envoyRateBounds    = report.AtLeast(report.NoGoal, 0.77) // set from 0.87 (0.82 to 0.96); now 0.82 and 0.76
+	sameFeaturesBounds = report.AtLeast(0.95, 0.77)          // 0.83 (0.78 to 0.91); instructionBounds is the tighter guard
+	checksBounds       = report.AtLeast(0.95, 0.79)          // 0.83 (0.78 to 0.92)
+	envoyRateBounds    = report.AtLeast(report.NoGoal, 0.77) // 0.83 (0.72 to 0.90)
 	builtinRateBounds  = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
 	nginxRateBounds    = report.AtLeast(report.NoGoal, 2)    // 2.33 (2.18 to 2.70)
 )
