@@ -72,7 +72,7 @@ func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantI
 		// The lower bound keeps small tenants unblocked if another one overshoots its share.
 		share := max(dataplane.TenantShare(available, usedByAll-used(id)), capacity/100)
 		// After skipped rounds, the connections that seem new may be much older than a lower quota.
-		if a.skippedRounds && !a.knowsQuota(id, quota) {
+		if _, hadQuota := a.quotas[id]; a.skippedRounds && hadQuota && !a.knowsQuota(id, quota) {
 			a.admit(remaining)
 		}
 		a.limitTenant(&v, id, dataplane.ConnectionLimit(quota, share), remaining, load.Tenants[id])
@@ -131,6 +131,10 @@ func (a *admission) record(open map[lb.TenantID][]connection) {
 func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []connection, load TenantLoad) {
 	connections := len(own) + load.SharedConnections
 	rejected := a.usage[id].Rejected
+	if connections > limit {
+		// After skipped rounds, the established connections of other clients look as new as a burst.
+		sortByHeaviestClient(own)
+	}
 	for _, c := range own {
 		if connections > limit && a.round > 1 && a.firstSeen[c] == a.round {
 			v.resets[c] = true
@@ -155,6 +159,23 @@ func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []con
 	}
 }
 
+// sortByHeaviestClient puts the connections of the clients that have the most first.
+func sortByHeaviestClient(connections []connection) {
+	byClient := groupByClient(connections)
+	slices.SortFunc(byClient, func(x, y []connection) int { return cmp.Compare(len(y), len(x)) })
+	copy(connections, slices.Concat(byClient...))
+}
+
+// groupByClient keeps the order of each client's connections.
+func groupByClient(connections []connection) [][]connection {
+	byClient := map[netip.Prefix][]connection{}
+	for _, c := range connections {
+		client := fairshare.Client(c.remote.Addr())
+		byClient[client] = append(byClient[client], c)
+	}
+	return slices.Collect(maps.Values(byClient))
+}
+
 // limitClients resets the newest connections of the clients that have too many of the open ones.
 // budget is the number for all clients together.
 func (a *admission) limitClients(v *verdict, open []connection, budget int) {
@@ -163,12 +184,7 @@ func (a *admission) limitClients(v *verdict, open []connection, budget int) {
 		return
 	}
 
-	byClient := map[netip.Prefix][]connection{}
-	for _, c := range open {
-		client := fairshare.Client(c.remote.Addr())
-		byClient[client] = append(byClient[client], c)
-	}
-	clients := slices.Collect(maps.Values(byClient))
+	clients := groupByClient(open)
 	share := max(fairShare(clients, budget), minClientShare)
 
 	for _, connections := range clients {

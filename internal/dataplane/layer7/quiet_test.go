@@ -2,6 +2,7 @@ package layer7
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,5 +53,29 @@ func TestLowerQuotaKeepsConnectionsFromSkippedRounds(t *testing.T) {
 	v := a.decide(map[lb.TenantID]lb.Limits{"blue": {Connections: 2}}, open, Load{}, 10_000)
 	if len(v.resets) > 0 || !v.refusals["blue"].Connections {
 		t.Errorf("got %d resets and the refusal %+v, want only new connections refused", len(v.resets), v.refusals["blue"])
+	}
+}
+
+func TestBurstAfterSkippedRoundsSparesOtherClients(t *testing.T) {
+	quotas := map[lb.TenantID]lb.Limits{"blue": {Connections: 10}}
+	established := connectionsFrom("192.0.2.1", 0, 3)
+	open := map[lb.TenantID][]connection{"blue": slices.Concat(established, connectionsFrom("192.0.2.2", 0, 20))}
+
+	var a admission
+	a.decide(quotas, nil, Load{}, 10_000)
+	a.skippedRounds = true
+	v := a.decide(quotas, open, Load{}, 10_000)
+	if len(v.resets) != 13 || slices.ContainsFunc(established, func(c connection) bool { return v.resets[c] }) {
+		t.Errorf("got the resets %v, want 13 of the second client", v.resets)
+	}
+}
+
+func TestNewTenantCannotExceedQuotaAfterSkippedRounds(t *testing.T) {
+	var a admission
+	a.decide(nil, nil, Load{}, 10_000)
+	a.skippedRounds = true
+	open := map[lb.TenantID][]connection{"blue": connectionsFrom("192.0.2.1", 0, 5)}
+	if v := a.decide(map[lb.TenantID]lb.Limits{"blue": {Connections: 2}}, open, Load{}, 10_000); len(v.resets) != 3 {
+		t.Errorf("got %d resets, want 3", len(v.resets))
 	}
 }
