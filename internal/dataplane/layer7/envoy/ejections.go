@@ -87,7 +87,8 @@ func tenantsWithStats(labels map[string]bool, c *layer7.Config) (tenants []strin
 
 // add reads the clusters of some tenants from one process.
 func (e ejectedEndpoints) add(ctx context.Context, a *admin, tenants []string) error {
-	query := url.Values{"filter": {"^[a-z]+/(?:" + strings.Join(tenants, "|") + ")/"}} // See clusterName.
+	// See clusterName. The dot omits a name with a line break, which could forge lines about another tenant.
+	query := url.Values{"filter": {"^[a-z]+/(?:" + strings.Join(tenants, "|") + ")/.*$"}}
 	body, err := a.call(ctx, http.MethodGet, "/clusters?"+query.Encode(), nil)
 	if err != nil {
 		return err
