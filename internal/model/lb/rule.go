@@ -44,6 +44,7 @@ type Rule struct {
 	Response *Response
 	Affinity *Affinity
 	// HTTP1Upgrades forwards upgrades with HTTP/1.1, even to HTTP/2 backends. Few of those implement RFC 8441.
+	// It also keeps upgrades from counting toward the ejection of an endpoint.
 	HTTP1Upgrades bool
 	// Retry, if set, replaces the data plane's own retries.
 	Retry *Retry

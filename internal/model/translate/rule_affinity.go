@@ -89,6 +89,9 @@ func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 
 	rule.BufferBody = rule.BufferBody && !rule.HTTP1Upgrades // The streams of gRPC need both directions at once.
 
+	// Otherwise the end of a few WebSockets would eject their Pod, and move all of its sessions.
+	rule.HTTP1Upgrades = rule.HTTP1Upgrades || rule.Affinity != nil
+
 	for _, id := range rule.Destinations() {
 		backend := c.out.Backends[id.Pool]
 		if rule.Affinity != nil && backend.NodePort {

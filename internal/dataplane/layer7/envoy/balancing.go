@@ -26,12 +26,15 @@ const (
 )
 
 // applyBalancing sets how a cluster with the given protocol options chooses an endpoint for a request.
-func applyBalancing(c *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, b *layer7.Backend) {
+func applyBalancing(c *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, kind useKind, b *layer7.Backend) {
 	// Every node port leads to all Pods, so one bad Pod would make healthy Nodes look busy, and get them ejected.
 	if b.NodePort {
 		return
 	}
-	ejectFailingEndpoints(c, options, b)
+	// Envoy counts each WebSocket that a Pod closes as a failure, even after the closing handshake.
+	if kind != forUpgrades {
+		ejectFailingEndpoints(c, options, b)
+	}
 
 	var slowStart *clusterv3.Cluster_SlowStartConfig
 	if b.SlowStart > 0 {

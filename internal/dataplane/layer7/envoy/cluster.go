@@ -57,7 +57,7 @@ const (
 	forRequests useKind = "http"
 	// forRuleRetries has no retry policy, because that would replace the policy of a route.
 	forRuleRetries useKind = "retry"
-	// forUpgrades always uses HTTP/1.1.
+	// forUpgrades always uses HTTP/1.1, and ejects nothing.
 	forUpgrades useKind = "upgrade"
 	// forMirrors has a lower limit.
 	forMirrors useKind = "mirror"
@@ -166,7 +166,7 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		b = &http1
 	}
 	options := protocolOptions(b)
-	applyBalancing(c, options, b)
+	applyBalancing(c, options, use.kind, b)
 	if use.kind == forRuleRetries {
 		options.RetryPolicy = nil
 	}

@@ -1,4 +1,4 @@
-//go:build e2e || long
+//go:build e2e
 
 package layer7test
 
@@ -6,11 +6,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	contract "fairlead.dev/fairlead/internal/dataplane"
@@ -233,6 +236,61 @@ func testNoEjection(e *env) {
 	suspect.setFault(resetRequest)
 	e.postMany(requests, "/nodes")
 	expectShare("resets behind a node port")
+}
+
+func testClosedWebSockets(e *env) {
+	pods := e.startPods(2)
+	rule := e.usePods("chat", lb.Backend{Affinity: true, HTTP1Upgrades: true}, pods...)
+	rule.Affinity = &lb.Affinity{Cookie: &lb.AffinityCookie{Name: "route", Path: "/"}}
+	rule.HTTP1Upgrades = true
+	e.apply(e.host("a.test", rule))
+	cookie, _, _ := strings.Cut(e.expect("", "http://a.test/chat").Header.Get("Set-Cookie"), ";")
+
+	closing := make(chan struct{})
+	for _, p := range pods {
+		p.setFault(func(w http.ResponseWriter, _ *http.Request) {
+			if c, _, err := http.NewResponseController(w).Hijack(); err == nil {
+				fmt.Fprint(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+				<-closing
+				c.Close()
+			}
+		})
+	}
+
+	var sockets []net.Conn
+	for range 10 {
+		c := e.begin("a.test", "/chat", "Connection: Upgrade", "Upgrade: websocket", "Cookie: "+cookie)
+		e.equal("status", readHeaders(c).status(), http.StatusSwitchingProtocols)
+		sockets = append(sockets, c)
+	}
+	close(closing)
+	for _, c := range sockets {
+		_, _ = io.Copy(io.Discard, c)
+	}
+	e.equal("ejected Pods", len(e.ejected("chat")), 0)
+	e.equal("requests to the other Pod", min(pods[0].requests.Load(), pods[1].requests.Load()), 0)
+}
+
+func testForgedEjection(e *env) {
+	pods := e.startPods(2)
+	pods[0].setFault(resetRequest)
+	const name = "x\nhttp/green/web::192.0.2.1:80::health_flags::/failed_outlier_check\n"
+	forged := e.usePods(name, lb.Backend{}, pods...)
+	forged.Path, forged.Route = "/forged", "forged"
+	e.apply(e.tenantHost("green", answerEmpty), e.host("a.test", forged, e.usePods("bad", lb.Backend{}, pods...)))
+
+	e.eventually("an ejection", func() bool {
+		e.postMany(20, "/bad")
+		return len(e.ejected("bad")) > 0
+	})
+	ejected := e.Server.(contract.EjectionReporter).Ejections()
+	e.equal("ejected Pods of the other tenant", len(ejected[contract.PoolRef{Tenant: "green", Pool: "web"}]), 0)
+}
+
+func TestEnvoyReportsNoFalseEjections(t *testing.T) {
+	d := startEnvoy(t)
+	t.Run("closed WebSockets", func(t *testing.T) { testClosedWebSockets(newEnv(t, d, 1)) })
+	t.Run("line break in another tenant's backend", func(t *testing.T) { testForgedEjection(newEnv(t, d, 2)) })
 }
 
 func testSlowStart(e *env) {

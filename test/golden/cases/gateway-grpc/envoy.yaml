@@ -1353,8 +1353,7 @@ circuit_breakers:
     max_requests: 10000
     max_retries: 10000
 common_lb_config:
-  healthy_panic_threshold:
-    value: 50
+  healthy_panic_threshold: {}
 connect_timeout: 5s
 eds_cluster_config:
   eds_config:
@@ -1362,15 +1361,6 @@ eds_cluster_config:
 lb_policy: LEAST_REQUEST
 least_request_lb_config: {}
 name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
-outlier_detection:
-  base_ejection_time: 15s
-  consecutive_gateway_failure: 5
-  enforcing_consecutive_5xx: 0
-  enforcing_consecutive_gateway_failure: 100
-  enforcing_success_rate: 0
-  interval: 2s
-  max_ejection_percent: 50
-  max_ejection_time: 30s
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1381,10 +1371,6 @@ typed_extension_protocol_options:
       max_headers_count: 256
     explicit_http_config:
       http_protocol_options: {}
-    outlier_detection:
-      error_matcher:
-        not_match:
-          any_match: true
     retry_policy:
       host_selection_retry_max_attempts: "100"
       num_retries: 2
