@@ -145,7 +145,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Name:     o.Name,
 		Probe:    health.CheckOnce,
 		Layer4:   monitor.EvidenceOf(dp),
-		HTTP:     monitor.Evidence{Dials: routes, Limits: routes, Shortages: routes},
+		HTTP:     monitor.Evidence{Dials: routes, Ejections: routes, Limits: routes, Shortages: routes},
 		Logger:   log,
 		Registry: registry,
 	})

@@ -75,7 +75,6 @@ func EvidenceOf(d dataplane.Dataplane) (e Evidence) {
 	e.Targets, _ = d.(dataplane.TargetMonitor)
 	e.Handshakes, _ = d.(dataplane.HandshakeCounter)
 	e.Dials, _ = d.(dataplane.DialCounter)
-	e.Ejections, _ = d.(dataplane.EjectionReporter)
 	e.Limits, _ = d.(dataplane.Limiter)
 	e.Shortages, _ = d.(dataplane.ShortageReporter)
 	return e

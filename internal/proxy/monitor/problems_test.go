@@ -3,6 +3,7 @@ package monitor
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -258,6 +259,44 @@ func TestUnreachableReadyPodIsAWarning(t *testing.T) {
 			expect(Interval, "")
 		})
 	}
+}
+
+// ejectingHTTP is an HTTP data plane with ejected targets.
+type ejectingHTTP map[dataplane.PoolRef][]netip.AddrPort
+
+func (e ejectingHTTP) Ejections() map[dataplane.PoolRef][]netip.AddrPort { return e }
+
+func TestEjectedPodIsAWarningUntilItRecoversOrDrains(t *testing.T) {
+	run(t, func(e *env) {
+		expect := func(when string, after time.Duration, wantWarning bool) {
+			got := e.diagnoseFor(after)[lb.ObjectRef{Kind: lb.KindRoute, Namespace: "shop", Name: "site"}]
+			if warns := got.Reason == clusterv1.ReasonBackendFailing && strings.Contains(got.Message, "web-1"); warns != wantWarning {
+				e.t.Errorf("%s: got %+v, want a warning: %t", when, got, wantWarning)
+			}
+		}
+		setPod := func(draining bool) {
+			pod := lb.Target{Name: "web-1", Address: blogNode, IsPod: true, Ready: true, Draining: draining}
+			shop := tenantWithRoutes(shopNode)
+			shop.Groups["nodes"].Targets = append(shop.Groups["nodes"].Targets, pod)
+			e.tenants["shop"] = shop
+			e.setHealth(lb.Healthy, lb.Healthy)
+		}
+		pool, pod := dataplane.PoolRef{Tenant: "shop", Pool: "web"}, netip.AddrPortFrom(blogNode, nodePort)
+		ejected := ejectingHTTP{pool: {pod}}
+		e.options.HTTP.Ejections = ejected
+
+		setPod(false)
+		expect("after the ejection", Interval, true)
+
+		clear(ejected)
+		expect("while the Pod gets another try", ejectionHold-Interval, true)
+		expect("after the Pod has recovered", Interval, false)
+
+		ejected[pool] = []netip.AddrPort{pod}
+		expect("after another ejection", Interval, true)
+		setPod(true)
+		expect("while the Pod drains", Interval, false)
+	})
 }
 
 func TestClosedPortBesideOpenOneIsAWarning(t *testing.T) {
