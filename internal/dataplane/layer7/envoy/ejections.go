@@ -24,6 +24,8 @@ const (
 	// ejectionFamilySuffix ends the name of the gauge that counts the ejected endpoints of a clusterStatName.
 	ejectionFamilySuffix = "_outlier_detection_ejections_active"
 	ejectionPauseFactor  = 100
+	// maxEjectionPause is shorter than ejectionTime, so that one slow read on a busy host hides no ejection.
+	maxEjectionPause = 10 * time.Second
 	// ejectedFlag is in the line of an ejected endpoint.
 	ejectedFlag = "/failed_outlier_check"
 )
@@ -65,9 +67,14 @@ func (s *Server) readEjections(ctx context.Context, ejecting map[string]bool, de
 		if err := s.eachEnvoy(func(a *admin) error { return ejected.add(ctx, a, tenants) }); err != nil {
 			s.log.Debug("failed to read the endpoints that Envoy has ejected", "err", err)
 		}
-		pause = ejectionPauseFactor * time.Since(started)
+		pause = ejectionPause(time.Since(started))
 	}
 	e.update(ejected, desired, pause, time.Now())
+}
+
+// ejectionPause returns how long the result of a read is used.
+func ejectionPause(readTime time.Duration) time.Duration {
+	return min(ejectionPauseFactor*readTime, maxEjectionPause)
 }
 
 // tenantsWithStats returns the tenants of the backends whose clusterStatName starts with one of the labels. Envoy ends a

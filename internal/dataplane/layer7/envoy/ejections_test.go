@@ -3,6 +3,7 @@ package envoy
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 func TestParseEjection(t *testing.T) {
@@ -18,5 +19,11 @@ func TestParseEjection(t *testing.T) {
 			got = fmt.Sprint(id, " ", endpoint)
 		}
 		expectEqual(t, line, got, want)
+	}
+}
+
+func TestSlowReadHidesNoEjection(t *testing.T) {
+	if pause := ejectionPause(time.Second); pause >= ejectionTime {
+		t.Errorf("the next read is due after %v, but an ejection may last only %v", pause, ejectionTime)
 	}
 }
