@@ -14,6 +14,8 @@ import (
 const backendTLSAdvice = "If a route uses TLS to its backend, a failed handshake counts too. " +
 	"Check the certificate's names, CA and expiry."
 
+const ejectionAdvice = "If a proxy has ejected a Pod, read that Pod's logs. It may be crashing, overloaded or closing connections."
+
 // collectAdvice returns the advice for all reasons that stages show, without duplicates.
 func collectAdvice(stages []output.Stage) []string {
 	var all []string
@@ -44,7 +46,9 @@ func tunnelAdviceFor(reason string) []string {
 	switch reason {
 	case clusterv1.ReasonConnectionsFailing:
 		return []string{backendTLSAdvice, inspect.TunnelPolicyFix}
-	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing, clusterv1.ReasonNoHealthyTargets:
+	case clusterv1.ReasonBackendFailing:
+		return []string{ejectionAdvice, inspect.TunnelPolicyFix}
+	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonNoHealthyTargets:
 		return []string{inspect.TunnelPolicyFix}
 	}
 	return adviceFor(reason)
@@ -79,7 +83,9 @@ func adviceFor(reason string) []string {
 		}
 	case clusterv1.ReasonNoReturnPath:
 		return []string{direct, returnRoute, preserve, policies, useNAT, proxyProtocol}
-	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing, clusterv1.ReasonConnectionsBlocked:
+	case clusterv1.ReasonBackendFailing:
+		return []string{ejectionAdvice, policies, cilium, network}
+	case clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonConnectionsBlocked:
 		return []string{policies, cilium, network}
 	case clusterv1.ReasonNoHealthyTargets:
 		return []string{

@@ -270,6 +270,7 @@ func requireConditions(s *output.Stage, list []metav1.Condition, generation int6
 			s.Reason = clusterv1.ReasonPending
 			s.Message = fmt.Sprintf("the agent has not reconciled generation %d yet", generation)
 		case c.Status == metav1.ConditionTrue:
+			warnOfDegradation(s, c)
 			continue
 		case c.Reason == clusterv1.ReasonPending:
 			s.FromCondition(c, output.Waiting)
@@ -277,6 +278,17 @@ func requireConditions(s *output.Stage, list []metav1.Condition, generation int6
 			s.FromCondition(c, output.Broken)
 		}
 		return
+	}
+}
+
+// warnOfDegradation takes a true condition. The agent gives Programmed a message only to report a warning.
+func warnOfDegradation(s *output.Stage, c *metav1.Condition) {
+	if c.Reason != clusterv1.ReasonProgrammed || c.Message == "" {
+		return
+	}
+	s.Evidence = append(s.Evidence, output.Evidence{State: output.Warning, Text: c.Message})
+	if s.State == output.OK {
+		s.State = output.Warning
 	}
 }
 

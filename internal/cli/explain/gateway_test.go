@@ -26,6 +26,9 @@ func TestGatewayAPIStagesFollowConditions(t *testing.T) {
 		condition(feedback.ConditionProgrammed, metav1.ConditionTrue, "Programmed"),
 	}
 	unresolved := condition("ResolvedRefs", metav1.ConditionFalse, "RefNotPermitted")
+	degraded := slices.Clone(working)
+	degraded[1].Message = "Proxy node-1 has ejected the Pod web-1"
+	degraded[2].Message = degraded[1].Message
 
 	for name, c := range map[string]struct {
 		conditions []metav1.Condition
@@ -33,6 +36,7 @@ func TestGatewayAPIStagesFollowConditions(t *testing.T) {
 	}{
 		"working":    {working, output.OK},
 		"unresolved": {append(slices.Clone(working), unresolved), output.Warning},
+		"degraded":   {degraded, output.Warning},
 		"rejected":   {[]metav1.Condition{condition("Accepted", metav1.ConditionFalse, "Invalid")}, output.Broken},
 		"pending":    {[]metav1.Condition{condition("Accepted", metav1.ConditionUnknown, "Pending")}, output.Waiting},
 		"no status":  {nil, output.Waiting},

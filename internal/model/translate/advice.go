@@ -65,6 +65,9 @@ func ServesFamily(g *v1alpha1.TargetGroup, f clusterv1.IPFamily) bool {
 // PodsFix is the next step when a proxy cannot reach Pods.
 const PodsFix = "Check that ready Pods listen on the targetPort, and that no NetworkPolicy or firewall blocks the proxy's host"
 
+// FailingPodsFix is the next step when only some Pods of a route fail. A proxy also ejects Pods that it can reach.
+const FailingPodsFix = "Check the Pods' logs and targetPort, and that no NetworkPolicy or firewall blocks the proxy's host"
+
 const networkFix = "Check NetworkPolicies, firewalls and return routes between the client and the target."
 
 // TrafficFix returns the next step when a proxy reports that traffic cannot reach the targets of l. It

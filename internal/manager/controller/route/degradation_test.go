@@ -62,6 +62,14 @@ func TestFailingConnectionsAdviceCoversBackendTLS(t *testing.T) {
 	}
 }
 
+func TestAdviceForEjectedPodMentionsItsLogs(t *testing.T) {
+	in := inputs{route: &v1alpha1.Route{}}
+	got := in.withAdvice(proxystate.Problem{Reason: "BackendFailing", Message: "proxy node-1 has ejected the Pod web-1"}).Message
+	if !strings.Contains(got, "logs") {
+		t.Errorf("got %q, want it to mention the logs", got)
+	}
+}
+
 func TestRouteNamesWarningsThatDoNotFit(t *testing.T) {
 	long := strings.Repeat("x", 200)
 	in := inputs{route: &v1alpha1.Route{}, parent: &clusterv1.LoadBalancer{}}

@@ -373,8 +373,10 @@ func (in *inputs) withAdvice(p proxystate.Problem) diagnostic.Problem {
 	switch p.Reason {
 	case clusterv1.ReasonConnectionsFailing:
 		p.Message += ". " + translate.BackendConnectionsFix(in.route.Spec.Backends)
-	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonBackendFailing:
+	case clusterv1.ReasonNoHealthyTargets, clusterv1.ReasonTargetsUnreachable:
 		p.Message += ". " + translate.PodsFix
+	case clusterv1.ReasonBackendFailing:
+		p.Message += ". " + translate.FailingPodsFix
 	}
 	for i := range in.groups {
 		p.Message = translate.WithoutAliases(p.Message, in.groups[i].Spec.Targets)
