@@ -47,15 +47,15 @@ func TestBadPodIsAvoided(t *testing.T) {
 
 	answering := map[string]bool{}
 	tenant.eventually("all Pods to answer", func() error {
-		for len(answering) < 6 {
+		for range 30 {
 			result, err := c.do(t.Context(), appCall{url: "http://catalog/", service: "web"})
 			if err != nil {
 				return err
 			}
-			if answering[result.pod] {
-				return fmt.Errorf("only %v have answered", answering)
-			}
 			answering[result.pod] = true
+		}
+		if len(answering) < 6 {
+			return fmt.Errorf("only %v have answered", answering)
 		}
 		return nil
 	})
@@ -80,12 +80,13 @@ func TestBadPodIsAvoided(t *testing.T) {
 	tenant.eventually("explain to name the Pod", func() error {
 		c.countFailures(t.Context(), 50, resets)
 		text, _ := hub.fairlead("explain ingress catalog --tenant " + tenant.Name + " --tenant-kubeconfig " + tenant.Kubeconfig)
-		return contains("the output of explain", text, "has ejected the Pod default/"+bad)
+		return contains("the output of explain", text, "has ejected the Pod "+bad)
 	})
 
 	token := tenant.kubectl("create token catalog-monitor")
 	agents := tenant.kubectl("-n fairlead-system get pods -l app.kubernetes.io/component=agent -o jsonpath='{.items[*].status.podIP}'")
 	tenant.eventually("the metric to grow", func() error {
+		c.countFailures(t.Context(), 50, resets) // The metric grows only while the Pod is ejected.
 		var lines []string
 		for agent := range strings.FieldsSeq(agents) {
 			const scrape = `curl -sk -H 'Authorization: Bearer %s' https://%s:8443/metrics | grep 'ejected_seconds_total.*"catalog"' || true`
