@@ -22,7 +22,7 @@ const (
 	// floodedPortHandshakes selects the ports of a flooded tenant that get the SYN proxy.
 	floodedPortHandshakes = 64
 	// The pause after a count of handshakes is a multiple of its CPU time.
-	evictionPauseFactor, handshakePauseFactor = 3, 50
+	evictionPauseFactor, handshakePauseFactor, foreignPauseFactor = 3, 50, 200
 	// handshakeGrace is the least time that a flooded tenant's handshake gets while source ports are left.
 	handshakeGrace = time.Second
 )
@@ -43,6 +43,8 @@ type floodProtection struct {
 
 	// next is the earliest time for the next count.
 	next time.Time
+	// nextDespiteEstimate is the time of the next count if the large table seems to belong to other programs.
+	nextDespiteEstimate time.Time
 	// suspects holds the handshakes that the next count deletes unless they have made progress.
 	suspects map[handshakeID]bool
 	// tunneled holds the tenants that have targets behind a tunnel in config.
@@ -69,13 +71,18 @@ func newFloodProtection(log *slog.Logger, main *layout, conns *connections, tabl
 	}
 }
 
-// step does the work that is due, given the most conntrack entries that can be Fairlead's.
-func (p *floodProtection) step(config *lb.Config, entries int) error {
+// step does the work that is due. entries is the size of the conntrack table, and own estimates Fairlead's part of it.
+func (p *floodProtection) step(config *lb.Config, entries, own int) error {
+	// An attacker can hide from that estimate, by letting other entries expire as fast as the flood adds its own.
+	if time.Now().After(p.nextDespiteEstimate) {
+		own = entries
+	}
+
 	var flooded []lb.Socket
 	var countErr error
-	if entries >= tunnelFloodHandshakes && time.Now().After(p.next) {
+	if own >= tunnelFloodHandshakes && time.Now().After(p.next) {
 		p.setConfig(config)
-		if entries >= floodHandshakes || len(p.tunneled) > 0 {
+		if own >= floodHandshakes || len(p.tunneled) > 0 {
 			flooded, countErr = p.findFloodedPorts()
 		}
 	}
@@ -148,6 +155,10 @@ func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 		pause = max(handshakeGrace, pause)
 	}
 	p.next = time.Now().Add(pause)
+	p.nextDespiteEstimate = p.next
+	if len(flooded)+len(p.suspects) == 0 {
+		p.nextDespiteEstimate = time.Now().Add(foreignPauseFactor * took)
+	}
 	return flooded, nil
 }
 

@@ -216,7 +216,7 @@ func (l *limiter) step() error {
 	}
 	l.arbiter.terminator.reprobe(nil, time.Now(), &scanResult{})
 	l.own.observe(entries)
-	return errors.Join(l.flood.step(config, l.own.atMost(entries)), l.limitTenants(config, entries, capacity))
+	return errors.Join(l.flood.step(config, entries, l.own.atMost(entries)), l.limitTenants(config, entries, capacity))
 }
 
 // ownEntries estimates how many conntrack entries can be Fairlead's. Reading the size of the table is cheap, but a count
