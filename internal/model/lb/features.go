@@ -104,8 +104,7 @@ var featureTable = []feature{{
 	rule: func(r *Rule) bool { return r.IdleTimeout > 0 },
 }, {
 	id: FeatureHTTP2Backends, kind: actionFeature, name: "HTTP/2 and gRPC backends",
-	rule:    func(r *Rule) bool { return r.HTTP1Upgrades && r.Affinity == nil },
-	backend: func(b *Backend) bool { return b.HTTP2 || b.HTTP1Upgrades && !b.Affinity },
+	backend: func(b *Backend) bool { return b.HTTP2 },
 }, {
 	id: FeatureTLSBackends, kind: actionFeature, name: "TLS backends",
 	backend: func(b *Backend) bool { return b.TLS },

@@ -84,13 +84,11 @@ func (c *ruleConverter) convertAffinityCookie(in *v1alpha1.AffinityCookie) error
 // they cannot provide it.
 func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 	for _, id := range rule.Destinations() {
-		rule.HTTP1Upgrades = rule.HTTP1Upgrades || c.out.Backends[id.Pool].HTTP2
+		backend := c.out.Backends[id.Pool]
+		// Envoy would eject a Pod that closes a few WebSockets. It ejects no node ports.
+		rule.HTTP1Upgrades = rule.HTTP1Upgrades || backend.HTTP2 || !backend.NodePort
+		rule.BufferBody = rule.BufferBody && !backend.HTTP2 // The streams of gRPC need both directions at once.
 	}
-
-	rule.BufferBody = rule.BufferBody && !rule.HTTP1Upgrades // The streams of gRPC need both directions at once.
-
-	// Otherwise the end of a few WebSockets would eject their Pod, and move all of its sessions.
-	rule.HTTP1Upgrades = rule.HTTP1Upgrades || rule.Affinity != nil
 
 	for _, id := range rule.Destinations() {
 		backend := c.out.Backends[id.Pool]

@@ -25,11 +25,11 @@ func translateAffinity(nodePort bool) (*lb.Route, []lb.Problem) {
 	return translate.Route(route, class, nil, nil)
 }
 
-func TestAffinitySeparatesUpgrades(t *testing.T) {
+func TestPodTargetsSeparateUpgrades(t *testing.T) {
 	model, _ := translateAffinity(false)
 	rule := model.Hosts[0].Rules[0]
 	if !rule.HTTP1Upgrades || !model.Backends[rule.Backend.Pool].HTTP1Upgrades {
-		t.Error("closed WebSockets would eject Pods, and move their sessions")
+		t.Error("closed WebSockets would eject Pods")
 	}
 	if rule.Features().Has(lb.FeatureHTTP2Backends) {
 		t.Error("the rule needs HTTP/2 backends")

@@ -944,6 +944,9 @@ virtual_hosts:
         string_match:
           safe_regex:
             regex: .*Mobile.*
+      - name: upgrade
+        string_match:
+          exact: websocket
       path_separated_prefix: /search
       query_parameters:
       - name: lang
@@ -955,8 +958,46 @@ virtual_hosts:
             regex: '[0-9]+'
     name: prod/shop-hddikht5ig
     route:
-      cluster: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
+      cluster: upgrade/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
       timeout: 0s
+  - match:
+      headers:
+      - name: version
+        string_match:
+          exact: "2"
+      - name: user-agent
+        string_match:
+          safe_regex:
+            regex: .*Mobile.*
+      path_separated_prefix: /search
+      query_parameters:
+      - name: lang
+        string_match:
+          exact: en
+      - name: page
+        string_match:
+          safe_regex:
+            regex: '[0-9]+'
+    name: prod/shop-hddikht5ig
+    route:
+      cluster: http/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
+      timeout: 0s
+  - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
+      prefix: /
+    name: prod/shop-hddikht5ig
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: upgrade/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
+          weight: 9
+        - name: upgrade/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
+          weight: 1
   - match:
       prefix: /
     name: prod/shop-hddikht5ig
@@ -965,9 +1006,9 @@ virtual_hosts:
       timeout: 0s
       weighted_clusters:
         clusters:
-        - name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
+        - name: http/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
           weight: 9
-        - name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
+        - name: http/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
           weight: 1
   typed_per_filter_config:
     dot-segments:
@@ -988,7 +1029,7 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
+name: http/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
 per_connection_buffer_limit_bytes: 65536
 type: EDS
 typed_extension_protocol_options:
@@ -1074,7 +1115,7 @@ eds_cluster_config:
     ads: {}
 lb_policy: LEAST_REQUEST
 least_request_lb_config: {}
-name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
+name: http/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
 outlier_detection:
   base_ejection_time: 15s
   consecutive_gateway_failure: 5
@@ -1098,6 +1139,46 @@ typed_extension_protocol_options:
       error_matcher:
         not_match:
           any_match: true
+    retry_policy:
+      host_selection_retry_max_attempts: "100"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
+---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+name: upgrade/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_connection_duration: 2s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
     retry_policy:
       host_selection_retry_max_attempts: "100"
       num_retries: 2
@@ -1152,8 +1233,49 @@ upstream_bind_config:
     level: "6"
     name: "25"
 ---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: upgrade/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "100"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
+---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
+cluster_name: http/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1173,7 +1295,7 @@ endpoints:
           port_value: 30081
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-c66cd5b5af8bae68b7d573ba54565646
+cluster_name: http/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -1181,6 +1303,16 @@ endpoints:
         socket_address:
           address: 10.244.0.5
           port_value: 8080
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.0.0.1
+          port_value: 30080
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
@@ -1191,3 +1323,13 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30081
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.244.0.5
+          port_value: 8080

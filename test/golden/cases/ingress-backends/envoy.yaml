@@ -1730,10 +1730,24 @@ virtual_hosts:
       value: max-age=31536000; includeSubDomains
   routes:
   - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
+      cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
+      timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      prefix: /
+    name: prod/pods-dltk7olk6x
+    route:
+      cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2004,10 +2018,24 @@ virtual_hosts:
   - x-envoy-external-address
   routes:
   - match:
+      headers:
+      - name: upgrade
+        string_match:
+          exact: websocket
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
-      cluster: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
+      cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
+      timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
+  - match:
+      prefix: /
+    name: prod/pods-dltk7olk6x
+    route:
+      cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
     typed_per_filter_config:
       buffer-body:
@@ -2289,7 +2317,7 @@ eds_cluster_config:
     ads: {}
 lb_policy: LEAST_REQUEST
 least_request_lb_config: {}
-name: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
+name: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
 outlier_detection:
   base_ejection_time: 15s
   consecutive_gateway_failure: 5
@@ -2456,6 +2484,47 @@ upstream_bind_config:
     level: "6"
     name: "25"
 ---
+'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
+alt_stat_name: prod
+circuit_breakers:
+  thresholds:
+  - max_connections: 2147483647
+    max_pending_requests: 10000
+    max_requests: 10000
+    max_retries: 10000
+common_lb_config:
+  healthy_panic_threshold: {}
+connect_timeout: 5s
+eds_cluster_config:
+  eds_config:
+    ads: {}
+lb_policy: LEAST_REQUEST
+least_request_lb_config: {}
+name: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
+per_connection_buffer_limit_bytes: 65536
+type: EDS
+typed_extension_protocol_options:
+  envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+    '@type': type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+    common_http_protocol_options:
+      idle_timeout: 60s
+      max_headers_count: 256
+    explicit_http_config:
+      http_protocol_options: {}
+    retry_policy:
+      host_selection_retry_max_attempts: "100"
+      num_retries: 2
+      retry_host_predicate:
+      - name: envoy.retry_host_predicates.previous_hosts
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate
+      retry_on: connect-failure,refused-stream,reset-before-request
+upstream_bind_config:
+  socket_options:
+  - int_value: "32768"
+    level: "6"
+    name: "25"
+---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/passthrough-jrbkdazrms/web:80
 endpoints:
@@ -2507,7 +2576,7 @@ endpoints:
           port_value: 30082
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
-cluster_name: http/prod/shared/8080-9affc244e2ba60e260d369be28f690b6
+cluster_name: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
 endpoints:
 - lb_endpoints:
   - endpoint:
@@ -2550,3 +2619,18 @@ endpoints:
         socket_address:
           address: 10.0.0.1
           port_value: 30082
+---
+'@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
+cluster_name: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
+endpoints:
+- lb_endpoints:
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.1.0.1
+          port_value: 8080
+  - endpoint:
+      address:
+        socket_address:
+          address: 10.1.0.2
+          port_value: 8080
