@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2027-01-03T11:20:30Z"
+date: "2027-01-03T15:01:55Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.6.3
 implementation:

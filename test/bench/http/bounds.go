@@ -34,7 +34,7 @@ var (
 	plainRateBounds          = report.AtLeast(1.05, 0.97) // 1.06 (0.99 to 1.11) and 1.06 (1.02 to 1.10)
 	authenticationRateBounds = report.AtLeast(1.25, 1.15) // 1.26 (1.23 to 1.30) to 1.32 (1.26 to 1.36)
 	limitedRateBounds        = report.AtLeast(1.25, 1.03) // 1.13 (1.06 to 1.18) and 1.14 (1.09 to 1.17)
-	idleBounds               = report.AtMost(0.25, 0.3)   // IDLE
+	idleBounds               = report.AtMost(0.25, 0.3)   // 0.16 (0.15 to 0.20)
 )
 
 // The percentage of requests that one bad Pod of six affects.
@@ -45,7 +45,7 @@ var (
 )
 
 // Instructions of Envoy's worker for a plain request, in thousands.
-var instructionBounds = report.AtMost(report.NoGoal, 325) // INSTR
+var instructionBounds = report.AtMost(report.NoGoal, 325) // 319.9 and 320.2
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
