@@ -1,12 +1,28 @@
 package budget
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"fairlead.dev/fairlead/internal/model/lb"
 )
+
+// diffTrackers compares multisets by their counts, because their fields depend on the order of insertion.
+func diffTrackers(want, got *tracker) string {
+	return cmp.Diff(want, got,
+		cmp.Exporter(func(reflect.Type) bool { return true }),
+		cmp.Comparer(haveSameCounts[hostKey]),
+		cmp.Comparer(haveSameCounts[scopedAudience]),
+	)
+}
+
+func haveSameCounts[T comparable](a, b multiset[T]) bool {
+	return maps.Equal(maps.Collect(a.all), maps.Collect(b.all))
+}
 
 func trackerWith(routes ...*lb.Route) *tracker {
 	tr := newTracker()
@@ -127,8 +143,8 @@ func TestTrackerKeepsARouteOnlyWithinBothLimits(t *testing.T) {
 	} {
 		tr := newTracker()
 		result := tr.tryAdd(measure(route, bothPorts), c.limit)
-		if !reflect.DeepEqual(tr, c.want) {
-			t.Errorf("%s: got %+v, want %+v", name, tr, c.want)
+		if diff := diffTrackers(c.want, tr); diff != "" {
+			t.Errorf("%s: the tracker differs (-want +got):\n%s", name, diff)
 		}
 		if (result.affected == 0) != c.computesNoHost {
 			t.Errorf("%s: computed %d hosts, want none: %t", name, result.affected, c.computesNoHost)
