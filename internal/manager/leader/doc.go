@@ -6,4 +6,7 @@
 // from a backup or replaced. The signs of that are a different kube-system UID, a Lease that is
 // older than before, or a resource version that has decreased. The manager then restarts with empty
 // caches.
+//
+// Start reading at [WriteFence.Check]. [Client] calls it before writes, and [Transport] reports lists and
+// watches to the WriteFence.
 package leader

@@ -188,6 +188,7 @@ func (g *WriteFence) Get(ctx context.Context) (*resourcelock.LeaderElectionRecor
 	return g.read(ctx, g.Lock)
 }
 
+// read implements Get with the given lock, so that verifyHub can use ReadLock.
 func (g *WriteFence) read(ctx context.Context, lock resourcelock.Interface) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	g.mu.Lock()
 	before, changed := g.seen, g.changed
@@ -220,6 +221,8 @@ func (g *WriteFence) Update(ctx context.Context, l resourcelock.LeaderElectionRe
 	return g.write(ctx, l, g.Lock.Update)
 }
 
+// write sends a Lease and, on success, records the renewal that Check requires. It uses the time before the
+// request, so that a slow response cannot extend the period in which writes are allowed.
 func (g *WriteFence) write(ctx context.Context, l resourcelock.LeaderElectionRecord, send func(context.Context, resourcelock.LeaderElectionRecord) error) error {
 	sent := g.Now()
 	if err := send(ctx, l); err != nil {
