@@ -58,6 +58,7 @@ const (
 	diffUrgent
 )
 
+// diff returns the most urgent kind of difference between c and o.
 func (c *content) diff(o *content) difference {
 	if !slices.Equal(c.Rejected, o.Rejected) || !slices.Equal(c.Degraded, o.Degraded) || c.Truncated != o.Truncated ||
 		!slices.Equal(c.UnreachableConnectors, o.UnreachableConnectors) ||
@@ -138,6 +139,8 @@ func (x *contentBuilder) build(s *State, now time.Time, healthChanged bool) (map
 	return out, nextRun
 }
 
+// finish sorts the lists, so that equal reports compare equal, and shortens them to MaxEntries. It sets
+// Truncated if it drops rejected ports, claims or targets.
 func (c *content) finish() {
 	slices.SortFunc(c.Rejected, compareFrontends)
 	c.Rejected = slices.Compact(c.Rejected)
@@ -186,6 +189,7 @@ func compareFrontends(a, b v1alpha1.FrontendProblem) int {
 	return cmp.Or(cmp.Compare(a.LoadBalancer, b.LoadBalancer), cmp.Compare(a.Route, b.Route), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Problem.Reason, b.Problem.Reason), cmp.Compare(a.Problem.Message, b.Problem.Message))
 }
 
+// priority orders the entries of a list that may be truncated. Those with lower values are kept.
 func priority(s v1alpha1.ReportedState) int {
 	switch s {
 	case v1alpha1.ReportedGone:
@@ -198,8 +202,8 @@ func priority(s v1alpha1.ReportedState) int {
 	return 3
 }
 
-// limitPassiveWarnings keeps the warnings that clients can cause from filling a report, where they would
-// displace the problems that the manager acts on.
+// limitPassiveWarnings drops ConnectionsFailing warnings until the list fits into a report, or none is left.
+// Clients can cause those warnings, which must not displace the problems that the manager acts on.
 func limitPassiveWarnings(problems []v1alpha1.FrontendProblem) []v1alpha1.FrontendProblem {
 	excess := len(problems) - (MaxEntries - 1)
 	kept := problems[:0]
@@ -213,6 +217,9 @@ func limitPassiveWarnings(problems []v1alpha1.FrontendProblem) []v1alpha1.Fronte
 	return kept
 }
 
+// addProblems adds the problems of LoadBalancers and Routes to the reports of their namespaces. They come
+// from the data planes, the monitor, and the translation of the hub's objects. in returns a namespace's
+// report.
 func addProblems(s *State, in func(string) *content) {
 	add := func(p lb.Problem) {
 		if p.Object.Kind != lb.KindLoadBalancer && p.Object.Kind != lb.KindRoute {

@@ -133,6 +133,9 @@ func (l *Lease) scaleStatusInterval(ctx context.Context) {
 	}
 }
 
+// renew creates or updates the Lease, with the resource versions that the Reporter last published. If the
+// Lease was changed or deleted since the last renewal, the hub may have been restored. renew then requests a
+// check for that, and returns errUnverified.
 func (l *Lease) renew(ctx context.Context) error {
 	if !l.canRenew() {
 		return errUnverified
@@ -177,6 +180,8 @@ func (l *Lease) renew(ctx context.Context) error {
 	return fmt.Errorf("renewing lease %s: too many conflicts", l.o.Name)
 }
 
+// fill turns to into a renewal by this process, and returns it. seq is the status.sequence to which versions
+// belongs.
 func (l *Lease) fill(to *coordinationv1.Lease, versions string, seq int64) *coordinationv1.Lease {
 	now := metav1.NowMicro()
 	to.ManagedFields = nil

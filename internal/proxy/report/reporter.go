@@ -230,6 +230,8 @@ func (r *Reporter) step(ctx context.Context) time.Time {
 	return nextRun
 }
 
+// take makes the State of p the one to report, queues its changes for the checkpoint, and schedules a status
+// update if p asks for one.
 func (r *Reporter) take(p *Update, now time.Time) {
 	if !p.State.PresumesHealth {
 		r.firstCheckDue = time.Time{}

@@ -89,6 +89,25 @@ func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	}
 }
 
+func TestRepeatedConflictsFailTheWrite(t *testing.T) {
+	r := testReporter(conflictingHub{}, nil)
+	write := &task{namespace: "shop", want: &content{Truncated: true}, current: &report{object: &v1alpha1.ProxyReport{}}}
+	if _, _, err := r.writeReport(t.Context(), write); !apierrors.IsConflict(err) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}
+
+// conflictingHub is a fake hub in which a ProxyReport changes before every update.
+type conflictingHub struct{ watch.Hub }
+
+func (conflictingHub) GetReport(context.Context, string, string) (*v1alpha1.ProxyReport, error) {
+	return &v1alpha1.ProxyReport{}, nil
+}
+
+func (conflictingHub) UpdateReport(_ context.Context, o *v1alpha1.ProxyReport) (*v1alpha1.ProxyReport, error) {
+	return nil, apierrors.NewConflict(schema.GroupResource{Resource: "proxyreports"}, o.Name, nil)
+}
+
 func testReporter(hub watch.Hub, f *checkpoint.Writer) *Reporter {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Name: "edge-1", Pool: "edge", Hub: hub, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), nil)}

@@ -46,9 +46,9 @@ type reports struct {
 	// missed counts, per namespace, the consecutive writes that failed with a connectivity error even
 	// though other requests reached the hub.
 	missed map[string]int
-	// semaphores limit concurrent writes. Index 1 is for namespaces whose writes are failing, and
-	// index 0 for all others.
-	semaphores [2]chan struct{}
+	// writeSlots and retrySlots are semaphores that limit concurrent writes. Namespaces whose writes are
+	// failing use retrySlots, so that they cannot delay the others.
+	writeSlots, retrySlots chan struct{}
 	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
 	// statusStale is true if the version field above has not yet been written to the Proxy's
@@ -103,9 +103,18 @@ type retryState struct {
 
 func newReports(o Options, instanceID string) reports {
 	return reports{
-		name: o.Name, instanceID: instanceID, current: map[string]*report{}, failing: map[string]*retryState{}, events: map[string]watch.ReportEvent{},
-		inFlight: map[string]*task{}, completed: newResultQueue(), missed: map[string]int{}, semaphores: [2]chan struct{}{make(chan struct{}, maxConcurrentWrites), make(chan struct{}, maxConcurrentWrites)},
-		builder: newContentBuilder(o.Explain, o.Names), needsRelist: true,
+		name:        o.Name,
+		instanceID:  instanceID,
+		current:     map[string]*report{},
+		failing:     map[string]*retryState{},
+		events:      map[string]watch.ReportEvent{},
+		inFlight:    map[string]*task{},
+		completed:   newResultQueue(),
+		missed:      map[string]int{},
+		writeSlots:  make(chan struct{}, maxConcurrentWrites),
+		retrySlots:  make(chan struct{}, maxConcurrentWrites),
+		builder:     newContentBuilder(o.Explain, o.Names),
+		needsRelist: true,
 	}
 }
 
@@ -232,8 +241,9 @@ func (s *reports) forget(ns string) {
 	delete(s.missed, ns)
 }
 
-// due returns a task if the ProxyReport in namespace ns must be written now. Otherwise it returns
-// the time of the next write, or zero if none is scheduled.
+// due returns a task if the ProxyReport in namespace ns must be written now. Otherwise it returns the time of
+// the next write, or zero if none is scheduled. Urgent changes, and reports from another process, are written
+// at once. Changes of health or connection counts are rate-limited, and failed writes back off.
 func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time) {
 	if s.inFlight[ns] != nil {
 		return nil, time.Time{} // This ProxyReport is already being written.

@@ -62,8 +62,8 @@ type State struct {
 	RepairError error
 }
 
-// Fitness returns that part of the proxy's verdict. The HTTP data plane does not count: a slow one keeps
-// serving, and a stopped one impairs only the addresses that have HTTP ports.
+// Fitness returns whether the proxy as a whole can serve traffic, for its verdict. The HTTP data plane does
+// not count: a slow one keeps serving, and a stopped one impairs only the addresses that have HTTP ports.
 func (s *State) Fitness() v1alpha1.ProxyFitness {
 	switch {
 	case s.Fence != nil:
@@ -139,6 +139,7 @@ func (w *Index) Describe(s *State) {
 	}
 }
 
+// setCheck records the health check of a TargetGroup. c is nil if it has none or was deleted.
 func (w *Index) setCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	in := w.checks[k.Namespace]
 	switch {

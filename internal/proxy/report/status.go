@@ -207,6 +207,9 @@ func (r *Reporter) checkExternalChanges(now time.Time) {
 	}
 }
 
+// observeProxy handles a version of the Proxy that this process may not have written. If the object was
+// recreated or reset, the Reporter registers again. If only its status was edited, the Reporter reverts that.
+// If it has another instance ID, a second process uses this name, and the Reporter backs off.
 func (r *Reporter) observeProxy(px *v1alpha1.Proxy, now time.Time) {
 	s := &r.status
 	before := s.object
@@ -242,7 +245,9 @@ func (s *status) isBackingOff(now time.Time) bool {
 	return s.duplicateID != "" && now.Before(s.backoffUntil)
 }
 
-// writeStatus updates the Proxy status if that is due, and returns when to run next.
+// writeStatus updates the Proxy status if that is due, and returns when to run next. An urgent change is
+// written as soon as the rate limit allows, and other changes after lazyStatusDelay. After a conflict, it
+// reads the Proxy again, and retries unless that shows a hub restore, a reset or a second process.
 func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
 	s := &r.status
 	if r.state == nil || !r.state.FromHub {
@@ -339,6 +344,7 @@ func (r *Reporter) duplicateExpiry() time.Time {
 	return r.status.duplicateSeen.Add(duplicateTimeout + time.Second)
 }
 
+// publish sets the resource versions that the next Lease renewal reports as applied.
 func (r *Reporter) publish(t v1alpha1.ResourceVersions) {
 	if t == nil {
 		t = v1alpha1.ResourceVersions{} // Encoded as {}, not null.
@@ -346,6 +352,9 @@ func (r *Reporter) publish(t v1alpha1.ResourceVersions) {
 	r.published.Store(&published{t, r.status.object.Status.Sequence})
 }
 
+// desiredStatus returns the Proxy status for r.state, without its sequence and observed generation. The Ready
+// condition names only the first problem that applies. The status acknowledges no resource versions if the
+// proxy serves nothing, or if the manager could draw wrong conclusions from them.
 func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 	st := v1alpha1.ProxyStatus{
 		InstanceID:              r.instanceID,
@@ -491,6 +500,8 @@ func sameConditions(a, b []metav1.Condition) bool {
 	})
 }
 
+// setCheckpointFailed sets the Ready condition to say that the checkpoint cannot be written, and what that
+// blocks.
 func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 	blocked := "acknowledge changes or address releases"
 	if r.inbox.Frozen() != nil {

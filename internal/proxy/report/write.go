@@ -67,9 +67,10 @@ func (r *Reporter) runWrites(ctx context.Context, tasks []*task, reached bool) e
 	waiting := map[*task]struct{}{}
 	for _, t := range tasks {
 		s.inFlight[t.namespace], t.generation = t, r.generation
-		gate := s.semaphores[0]
+		gate := s.writeSlots
 		if h := s.failing[t.namespace]; h != nil {
-			gate, h.next = s.semaphores[1], time.Time{}
+			gate = s.retrySlots
+			h.next = time.Time{}
 		} else {
 			waiting[t] = struct{}{}
 		}
@@ -153,12 +154,14 @@ func (r *Reporter) writeReport(ctx context.Context, t *task) (out *v1alpha1.Prox
 			}
 			old = nil
 		case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err):
-			old, err = r.o.Hub.GetReport(ctx, t.namespace, r.o.Name)
-			if apierrors.IsNotFound(err) {
-				old, err = nil, nil
-			}
-			if err != nil {
-				return nil, false, err
+			latest, getErr := r.o.Hub.GetReport(ctx, t.namespace, r.o.Name)
+			switch {
+			case getErr == nil:
+				old = latest
+			case apierrors.IsNotFound(getErr):
+				old = nil
+			default:
+				return nil, false, getErr
 			}
 		default:
 			return nil, false, err
@@ -167,6 +170,8 @@ func (r *Reporter) writeReport(ctx context.Context, t *task) (out *v1alpha1.Prox
 	return nil, false, err
 }
 
+// newObject returns the ProxyReport that t writes. It keeps the metadata of old, which is nil for a new
+// report.
 func (s *reports) newObject(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	out := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: t.namespace, Name: s.name}}
 	if old != nil {
@@ -181,6 +186,8 @@ func (s *reports) newObject(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyR
 	return out
 }
 
+// recordResults updates the cached ProxyReports after writes have finished. A failed write is retried with
+// backoff. A successful one schedules an update of the Proxy's status.reportResourceVersion.
 func (r *Reporter) recordResults(tasks []*task, now time.Time) {
 	s := &r.reports
 	for _, t := range tasks {
