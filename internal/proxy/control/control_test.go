@@ -57,3 +57,29 @@ func TestSocketIsPrivateAndWorksInLongDirectory(t *testing.T) {
 		t.Errorf("got %+v and error %v, want %+v", got, err, want)
 	}
 }
+
+func TestListenerAcceptsAgainAfterAnError(t *testing.T) {
+	dir := t.TempDir()
+	listener, err := Listen(dir, "edge-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	// Accepting fails while the deadline is in the past.
+	listener.socket.SetDeadline(time.Now())
+	time.Sleep(acceptRetryDelay)
+	listener.socket.SetDeadline(time.Time{})
+
+	client, err := Dial(t.Context(), dir, "edge-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	select {
+	case server := <-listener.Conns():
+		server.Close()
+	case <-time.After(Timeout):
+		t.Error("the Listener did not accept the connection")
+	}
+}

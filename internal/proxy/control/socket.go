@@ -16,6 +16,9 @@ import (
 // Timeout is the default limit for sending or receiving a message.
 const Timeout = 10 * time.Second
 
+// acceptRetryDelay is the pause after accepting has failed, for example for lack of file descriptors.
+const acceptRetryDelay = 100 * time.Millisecond
+
 // ErrWrongUser is returned when the peer is neither root nor the current user.
 var ErrWrongUser = errors.New("the process on the other end of the socket runs as a different user")
 
@@ -134,11 +137,17 @@ func (l *Listener) bind(path string) error {
 	return nil
 }
 
+// accept passes connections to l.conns until the Listener is closed. It drops the connections of other users.
 func (l *Listener) accept() {
 	for {
 		socket, err := l.socket.AcceptUnix()
 		if err != nil {
-			return
+			select {
+			case <-l.closed:
+				return
+			case <-time.After(acceptRetryDelay):
+				continue
+			}
 		}
 		conn, err := newConn(socket)
 		if err != nil {
@@ -183,6 +192,7 @@ func withSocketPath(dir, proxy string, use func(path string) error) error {
 	return use(socketPath(fmt.Sprintf("/proc/self/fd/%d", d.Fd()), proxy))
 }
 
+// checkPeerUser returns an error unless the process at the other end runs as root or as the current user.
 func checkPeerUser(socket *net.UnixConn) error {
 	raw, err := socket.SyscallConn()
 	if err != nil {
