@@ -36,8 +36,8 @@ type routeOwner struct {
 // namespaceBudgets holds the budgets of one namespace.
 type namespaceBudgets map[servedBy]*budget.Admission
 
-// budgets repeats the decisions of the proxies. It keeps the cost of every Route, so that a reconcile
-// measures only its own.
+// budgets computes which Routes fit their tenant's budget, as the proxies do, so that the status can report
+// it. It keeps the cost of every Route, so that a reconcile measures only the Route that it handles.
 type budgets struct {
 	client client.Reader
 	// requeue is called for each Route whose verdict has changed.
@@ -103,7 +103,8 @@ func (b *budgets) load(ctx context.Context, namespace string, owner routeOwner) 
 	return all, nil
 }
 
-// record puts a Route into its budget and returns that, or nil for an invalid Route.
+// record stores the cost of a Route in the budget of the proxy pool or class that serves it, and removes it
+// from the namespace's other budgets. It returns that budget, or nil for an invalid Route.
 func (b *budgets) record(
 	ctx context.Context, all namespaceBudgets, route *v1alpha1.Route, owner routeOwner,
 ) (*budget.Admission, error) {
@@ -135,6 +136,8 @@ func (b *budgets) record(
 	return admission, nil
 }
 
+// of returns the budget for the Routes of a class, and creates it if necessary. Classes with the same proxy
+// pool share one.
 func (all namespaceBudgets) of(class *v1alpha1.LoadBalancerClass) *budget.Admission {
 	key := servedBy{class: class.Name}
 	if class.Spec.Proxy != nil {
@@ -146,6 +149,8 @@ func (all namespaceBudgets) of(class *v1alpha1.LoadBalancerClass) *budget.Admiss
 	return all[key]
 }
 
+// decide runs admission for the budgets of a namespace, requeues the Routes whose verdict has changed, and
+// drops empty budgets. The caller must hold b.mu.
 func (b *budgets) decide(namespace string) {
 	all := b.namespaces[namespace]
 	for key, admission := range all {

@@ -1,4 +1,8 @@
-// Package route reports whether the proxies or another backend serve each Route.
+// Package route writes the status of Routes, from which users learn whether their Ingress or Gateway API route
+// works. It repeats the proxies' validation and budget decisions, and combines them with the proxies' reports
+// or with the status from another backend.
+//
+// Start at Reconciler.Reconcile. Reconciler.read gathers the inputs, and inputs.describe computes the status.
 package route
 
 import (
@@ -117,12 +121,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	case waited < waitingDelay:
 		return reconcile.Result{RequeueAfter: waitingDelay - waited}, nil
 	}
-	// The lock keeps this verdict from a new Route with the same name and generation.
+	// Use optimistic locking, so that this status is not written to a recreated Route with the same name and
+	// generation.
 	_, err = kube.PatchStatusWithLock(ctx, r.client, route, next)
 	return reconcile.Result{}, err
 }
 
-// wait records whether a Route is waiting, and returns for how long it has been.
+// wait marks a Route as waiting for its final status, or removes the mark if waiting is false. It returns the
+// time since the Route was marked.
 func (r *Reconciler) wait(key types.NamespacedName, waiting bool) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,6 +181,8 @@ func (r *Reconciler) currentDelegations(ctx context.Context) (tenancy.Delegation
 	return r.delegations.Get(func() (tenancy.Delegations, error) { return overlap.AllDelegations(ctx, r.client) })
 }
 
+// read gathers the inputs for a Route's status, and records the Route in its budget. It reads the proxies'
+// state and the parent LoadBalancer only for a valid, admitted Route that Fairlead's proxies serve.
 func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
 	in.route = route
 	tenant, err := kube.TenantOf(ctx, r.client, route.Namespace)
@@ -233,7 +241,8 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	return in, err
 }
 
-// skippedProxies warns of unreachable proxies that may serve an earlier version of a Route.
+// skippedProxies returns warnings about unreachable proxies that may still serve an earlier version of a
+// Route. Programmed does not wait for such proxies, so a new access restriction may not be in force on them.
 func (r *Reconciler) skippedProxies(ctx context.Context, in *inputs) ([]proxystate.Problem, error) {
 	version := proxytracker.Version{
 		Pool:     in.class.Spec.Proxy.Pool,
@@ -258,8 +267,8 @@ func isProgrammed(r *v1alpha1.Route) bool {
 	return conditions.IsTrue(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)
 }
 
-// describe updates s. It returns the reason of the Programmed condition, or WaitingForProxies if
-// the proxies' answers are incomplete.
+// describe writes the Route's addresses and conditions to s. It returns the reason of the Programmed
+// condition, or WaitingForProxies if the proxies' answers are incomplete.
 func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	set := func(kind string, ok bool, p diagnostic.Problem) {
 		status := metav1.ConditionFalse
@@ -300,6 +309,25 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	return success
 }
 
+// parentProblem returns why the LoadBalancer that should serve the Route cannot do so, or nil.
+func (in *inputs) parentProblem() *diagnostic.Problem {
+	key := translate.ParentOf(in.route, in.class)
+	var cause string
+	switch {
+	case in.parent == nil && key.Namespace == in.route.Namespace:
+		return diagnostic.Problemf(clusterv1.ReasonPending, "the load balancer does not exist yet")
+	case in.parent == nil:
+		cause = "does not exist"
+	case in.parent.Spec.ClassName != in.class.Name:
+		cause = "does not have class " + in.class.Name
+	case !translate.HasHTTPPorts(in.parent):
+		cause = "has no HTTP port"
+	default:
+		return nil
+	}
+	return diagnostic.Problemf(clusterv1.ReasonNotServed, "load balancer %s %s; ask the hub administrator to correct it", key, cause)
+}
+
 // failure returns why the Route is not served, or nil.
 func (in *inputs) failure() *diagnostic.Problem {
 	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
@@ -308,11 +336,8 @@ func (in *inputs) failure() *diagnostic.Problem {
 	if in.delegated != nil {
 		return in.delegated.Failure
 	}
-	key := translate.ParentOf(in.route, in.class)
-	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
-		return diagnostic.Problemf(clusterv1.ReasonPending, "the load balancer does not exist yet")
-	} else if l == nil || l.Spec.ClassName != in.class.Name || !translate.HasHTTPPorts(l) {
-		return diagnostic.Problemf(clusterv1.ReasonNotServed, "load balancer %s does not exist, has no HTTP port, or does not have class %s; ask the hub administrator to correct it", key, in.class.Name)
+	if problem := in.parentProblem(); problem != nil {
+		return problem
 	}
 	switch ready := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionReady); {
 	case ready == nil:
@@ -329,8 +354,9 @@ func (in *inputs) failure() *diagnostic.Problem {
 	return nil
 }
 
-// isClosedWithPassword reports whether a Route looks like that of an Ingress without its auth-secret.
-// The proxies wait for that password file in vain.
+// isClosedWithPassword reports whether a Route has no backend and has a password rule without a destination.
+// The agent writes such a Route for an Ingress whose auth-secret is missing. Proxies report it as pending, but
+// the password file that they wait for will not arrive.
 func isClosedWithPassword(r *v1alpha1.Route) bool {
 	closed := false
 	for _, h := range r.Spec.VirtualHosts {
@@ -349,7 +375,7 @@ func refusal(cause string) *diagnostic.Problem {
 		"the route refuses requests because %s; see the events and conditions of its Ingress or Gateway API route", cause)
 }
 
-// inherited returns the problem of the LoadBalancer, if it concerns the Route.
+// inherited returns the problem in the parent LoadBalancer's Degraded condition, if it also affects the Route.
 func (in *inputs) inherited() []diagnostic.Problem {
 	c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded)
 	if c == nil || c.Status != metav1.ConditionTrue {
@@ -384,7 +410,8 @@ func (in *inputs) withAdvice(p proxystate.Problem) diagnostic.Problem {
 	return diagnostic.Problem{Reason: p.Reason, Message: p.Message}
 }
 
-// severity keeps a warning from hiding failing traffic.
+// severity ranks the problems in a Degraded condition. Higher values come first, so that a minor warning does
+// not hide failing traffic.
 func severity(p diagnostic.Problem) int {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):

@@ -86,6 +86,8 @@ func (m mapper) ofTenant(ctx context.Context, o client.Object) []reconcile.Reque
 	return m.matching(ctx, anyRoute, client.InNamespace(o.(*v1alpha1.Tenant).NamespaceName()))
 }
 
+// withHostnamesOf returns requests for the Routes, in any namespace, whose hostnames overlap those of a
+// Tenant.
 func (m mapper) withHostnamesOf(ctx context.Context, o client.Object) (requests []reconcile.Request) {
 	routes, err := overlap.Routes(ctx, m.client, o.(*v1alpha1.Tenant))
 	if err != nil {
@@ -102,6 +104,8 @@ func (m mapper) selecting(ctx context.Context, o client.Object) []reconcile.Requ
 	return m.matching(ctx, selects, client.InNamespace(o.GetNamespace()))
 }
 
+// ofParent returns requests for the Routes that attach to a LoadBalancer: those that name it and, if it is the
+// shared load balancer of its class, the class's Routes that name none.
 func (m mapper) ofParent(ctx context.Context, o client.Object) []reconcile.Request {
 	l := o.(*clusterv1.LoadBalancer)
 	if !translate.HasHTTPPorts(l) {
