@@ -37,7 +37,9 @@ func (h *hostCheck) moves() []Move {
 	moving := slices.DeleteFunc(slices.Clone(h.candidates), func(c *candidate) bool {
 		return staying.Has(c) || (c.isCanary() && h.mainOf(c) == nil)
 	})
-	slices.SortStableFunc(moving, func(a, b *candidate) int { return cmp.Compare(a.stage(authHosts), b.stage(authHosts)) })
+	slices.SortStableFunc(moving, func(a, b *candidate) int {
+		return cmp.Or(cmp.Compare(a.stage(authHosts), b.stage(authHosts)), restrictedFirst(a, b))
+	})
 
 	moves := []Move{}
 	for _, c := range moving {
@@ -61,24 +63,44 @@ func (h *hostCheck) holdBack(c *candidate, staying sets.Set[*candidate]) {
 	}
 }
 
-// stage orders the moves. Fairlead rejects an Ingress that precedes its authenticator, its main Ingress or the consent
-// of its host's owner. Apart from that, an Ingress follows those whose requests it could take.
-func (c *candidate) stage(authHosts sets.Set[string]) int {
-	hosts := c.hosts.UnsortedList()
-	isNeeded := c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != "" || authHosts.HasAny(hosts...)
-	hasExactHost := slices.ContainsFunc(hosts, func(host string) bool { return !strings.HasPrefix(host, "*") })
+// stage is the position of an Ingress in the order of the migration. Earlier stages move first.
+type stage int
 
-	stage := 2
+const (
+	// stageDependency holds the Ingresses that serve an authenticator or let other namespaces share their host.
+	// Fairlead rejects the Ingresses that need them until they have moved.
+	stageDependency stage = iota
+	// stageExactHost precedes stageWildcardHost, whose Ingresses would otherwise receive its requests.
+	stageExactHost
+	stageWildcardHost
+	// stageCanary comes last, because a canary needs its main Ingress.
+	stageCanary
+)
+
+// stage returns when c moves. authHosts holds the hosts that Ingresses use as their authenticator.
+func (c *candidate) stage(authHosts sets.Set[string]) stage {
+	hosts := c.hosts.UnsortedList()
 	switch {
 	case c.isCanary():
-		stage = 6
-	case isNeeded:
-		stage = 0
-	case !hasExactHost:
-		stage = 4
+		return stageCanary
+	case c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces] != "" || authHosts.HasAny(hosts...):
+		return stageDependency
+	case slices.ContainsFunc(hosts, func(host string) bool { return !strings.HasPrefix(host, "*") }):
+		return stageExactHost
+	default:
+		return stageWildcardHost
 	}
-	if !c.restricts {
-		stage++
+}
+
+// restrictedFirst orders the Ingresses of one stage. Those that restrict access move first, so that no other Ingress
+// serves their paths unprotected.
+func restrictedFirst(a, b *candidate) int {
+	switch {
+	case a.restricts == b.restricts:
+		return 0
+	case a.restricts:
+		return -1
+	default:
+		return 1
 	}
-	return stage
 }
