@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ensureCopy publishes the Tenant to its agent.
+// ensureCopy writes a copy of the Tenant to a ConfigMap in its namespace, from which its agent reads it.
 func (r *Reconciler) ensureCopy(ctx context.Context, t *v1alpha1.Tenant) error {
 	system := setup.Metadata(kube.NamespaceKind)
 	if err := r.Client.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {

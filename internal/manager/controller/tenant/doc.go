@@ -5,4 +5,7 @@
 // Deletion of a Tenant is blocked until it has no LoadBalancers or is suspended. The controller
 // then deletes any remaining LoadBalancers, waits for their addresses to be released, and deletes
 // the namespace.
+//
+// Start at Reconciler.Reconcile. exclusions.go computes the addresses that a Tenant must not use as targets,
+// and status.go computes the conditions.
 package tenant

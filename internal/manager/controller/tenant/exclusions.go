@@ -46,8 +46,9 @@ type excludedRanges struct {
 	cidrs      []string
 }
 
-// exclusionTracker computes the target restrictions in each Tenant's status, from where proxies and
-// other backends read them. It is safe for concurrent use.
+// exclusionTracker computes which addresses within a Tenant's spec.targetCIDRs it must not use as targets,
+// such as the hub's own networks and the narrower ranges of other Tenants. The result goes into the Tenant's
+// status, where proxies and other backends read it. It is safe for concurrent use.
 type exclusionTracker struct {
 	Options
 	queue *kube.Queue
@@ -168,8 +169,9 @@ func (e *exclusionTracker) rememberAPIServers(tenants []v1alpha1.Tenant, now tim
 	}
 }
 
-// readServiceNetworks fails until it has succeeded once. After that, an error must not delay the
-// protection of new Nodes and API servers.
+// readServiceNetworks returns the hub's Service networks. If they cannot be read, it returns the last known
+// ones, so that the failure does not delay the protection of new Nodes and API servers. It returns an error
+// only if none are known yet.
 func (e *exclusionTracker) readServiceNetworks(ctx context.Context) ([]netip.Prefix, error) {
 	networks, err := servicenetwork.Read(ctx, e.Reader, e.Client)
 	if err == nil {
@@ -185,6 +187,7 @@ func (e *exclusionTracker) readServiceNetworks(ctx context.Context) ([]netip.Pre
 	return e.hub.services, nil
 }
 
+// readHubNetwork reads the hub's Service networks, Pod CIDRs, and the addresses of its API servers and Nodes.
 func (e *exclusionTracker) readHubNetwork(ctx context.Context) (hubNetwork, error) {
 	services, err := e.readServiceNetworks(ctx)
 	if err != nil {
@@ -238,7 +241,8 @@ func (e *exclusionTracker) listTenants(ctx context.Context) ([]v1alpha1.Tenant, 
 	return list.Items, nil
 }
 
-// tenantChanged returns the Tenants that may have to exclude the ranges of o.
+// tenantChanged returns requests for the Tenants whose target ranges contain those of the changed Tenant o,
+// and drops their cached exclusions.
 func (e *exclusionTracker) tenantChanged(ctx context.Context, o client.Object) (requests []reconcile.Request) {
 	broader, err := overlap.BroaderTenants(ctx, e.Client, o.(*v1alpha1.Tenant))
 	if err != nil {

@@ -175,3 +175,37 @@ func TestUncountedResourceQuotaKeepsChanging(t *testing.T) {
 		t.Error("the ResourceQuota did not change, so Kubernetes would not recount it")
 	}
 }
+
+func TestExclusionsAreWrittenIfNamespaceNamesMissingTenant(t *testing.T) {
+	scheme := runtime.NewScheme()
+	if err := errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)); err != nil {
+		t.Fatal(err)
+	}
+	wide := &v1alpha1.Tenant{
+		ObjectMeta: metav1.ObjectMeta{Name: "wide", UID: "wide"},
+		Spec:       v1alpha1.TenantSpec{TargetCIDRs: []string{"0.0.0.0/0"}},
+	}
+	narrow := &v1alpha1.Tenant{
+		ObjectMeta: metav1.ObjectMeta{Name: "narrow", UID: "narrow"},
+		Spec:       v1alpha1.TenantSpec{TargetCIDRs: []string{"10.1.0.0/24"}},
+	}
+	api := newIndexedClient(scheme).WithObjects(wide, narrow).WithStatusSubresource(wide).Build()
+	options := Options{Client: api, Reader: api, Now: time.Now}
+	r := &Reconciler{Options: options, exclusions: newExclusionTracker(options, &kube.Queue{})}
+	r.exclusions.hub = &hubNetwork{}
+
+	namespace := &metav1.PartialObjectMetadata{
+		ObjectMeta: metav1.ObjectMeta{Name: wide.NamespaceName(), Labels: map[string]string{v1alpha1.LabelTenant: "deleted"}},
+	}
+	if err := r.recordClaim(t.Context(), wide, namespace, false); err != nil {
+		t.Fatal(err)
+	}
+
+	stored := &v1alpha1.Tenant{}
+	if err := api.Get(t.Context(), types.NamespacedName{Name: wide.Name}, stored); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(stored.Status.ExcludedTargetCIDRs, " "); got != "10.1.0.0/24" {
+		t.Errorf("got the stored exclusions %q, want 10.1.0.0/24", got)
+	}
+}

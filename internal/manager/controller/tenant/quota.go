@@ -62,14 +62,17 @@ func lacksUsage(q *corev1.ResourceQuota) bool {
 	return false
 }
 
-// requestRecount changes a harmless limit of want in every recountInterval. Kubernetes discovers new
-// CRDs within 30 seconds, but recounts an unchanged ResourceQuota only every 5 minutes. Without this,
-// the first Service of a new installation would wait that long.
+// requestRecount makes Kubernetes recount a ResourceQuota, by alternating its limit on Leases between two
+// values every recountInterval. Kubernetes discovers new CRDs within 30 seconds, but recounts an unchanged
+// ResourceQuota only every 5 minutes. Without this, the first Service of a new installation would wait that
+// long.
 func requestRecount(want *corev1.ResourceQuota, now time.Time) {
 	interval := now.UnixNano() / int64(recountInterval)
 	want.Spec.Hard[countLeases] = count(quotaHeadroom + interval%2)
 }
 
+// ensureResourceQuota creates or updates the ResourceQuota in a Tenant's namespace, and requests a recount
+// while its usage is incomplete.
 func (r *Reconciler) ensureResourceQuota(ctx context.Context, t *v1alpha1.Tenant) error {
 	want, current := resourceQuota(t), &corev1.ResourceQuota{}
 	if err := r.Client.Get(ctx, client.ObjectKeyFromObject(want), current); client.IgnoreNotFound(err) != nil {

@@ -94,7 +94,8 @@ func (r *Reconciler) NamespaceChanged(ctx context.Context, namespace string) {
 	}
 }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile creates a Tenant's namespace and the objects in it, and writes the Tenant's status. A Tenant whose
+// deletion is blocked is reconciled as usual, so that its load balancers keep working.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -202,10 +203,11 @@ func (r *Reconciler) recordClaim(ctx context.Context, t *v1alpha1.Tenant, namesp
 		t.Status.NamespaceState = v1alpha1.NamespaceClaimed
 	} else if name := namespace.Labels[v1alpha1.LabelTenant]; name != "" {
 		owner := &v1alpha1.Tenant{}
-		if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, owner); err != nil {
-			return client.IgnoreNotFound(err)
+		err := r.Client.Get(ctx, types.NamespacedName{Name: name}, owner)
+		if client.IgnoreNotFound(err) != nil {
+			return err
 		}
-		if owner.InEffect() && owner.NamespaceName() == namespace.Name {
+		if err == nil && owner.InEffect() && owner.NamespaceName() == namespace.Name {
 			t.Status.NamespaceState = v1alpha1.NamespaceUnclaimed
 		}
 	}
@@ -213,8 +215,10 @@ func (r *Reconciler) recordClaim(ctx context.Context, t *v1alpha1.Tenant, namesp
 	return err
 }
 
-// overlappingPools returns the sorted names of the AddressPools that overlap the start of one
-// of the Tenant's targetCIDRs. A pool further inside the Nodes' subnet is normal in layer 2 mode.
+// overlappingPools returns the sorted names of the AddressPools for the Tenant's Degraded condition,
+// which warns that allocated addresses cannot be targets. A pool counts only if it contains the first
+// address of one of the targetCIDRs. In layer 2 mode, a pool normally lies further inside the Nodes'
+// subnet, so warning of every overlap would flag correct setups.
 func (r *Reconciler) overlappingPools(ctx context.Context, t *v1alpha1.Tenant) ([]string, error) {
 	pools := &v1alpha1.AddressPoolList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {

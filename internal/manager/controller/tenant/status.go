@@ -58,6 +58,8 @@ func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinati
 	return l, nil
 }
 
+// buildStatus computes a Tenant's status. It also binds a new Tenant to the first cluster whose agent
+// connects, and reports agents of other clusters in the AgentConnected condition.
 func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s := *f.tenant.Status.DeepCopy()
 	s.Usage = &f.usage
@@ -192,6 +194,8 @@ func targetQuotaMessage(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 	return fmt.Sprintf("The Tenant has %d targets, but its quota is %d. Targets that were already admitted keep working, and newer ones get no traffic (see the TargetGroups' status). Remove Nodes or targets, or raise spec.quota.targets.", u.Targets, *q.Targets)
 }
 
+// deletingStatus returns the status of a Tenant whose deletion waits for its LoadBalancers and addresses to be
+// released. blockingProxies names the unreachable proxies that prevent that.
 func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int, blockingProxies []string) v1alpha1.TenantStatus {
 	blocked := ""
 	if len(blockingProxies) > 0 {
