@@ -165,6 +165,8 @@ func newMeasurer() *measurer {
 
 func measure(route *lb.Route, ports Ports) *footprint { return newMeasurer().route(route, ports) }
 
+// route estimates what one Route costs Envoy on its own. Backends and listeners have a fixed cost. Rules are
+// recorded by host, so that the tracker can add what hosts inherit from other Routes.
 func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	f := &footprint{hosts: map[hostKey]*hostFootprint{}, fixedBytes: countersBytes, terminations: terminationsOf(route, ports)}
 
@@ -331,8 +333,10 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 
 		rules = rules.plus(load{match.plus(captures), spellings})
 		rules.base.bytes += c.actionBytes
-		if rule.HTTP1Upgrades { // They have a copy of the route.
-			rules.base = rules.base.plus(match).plus(cost{c.actionBytes + itemBytes, conditionTime})
+		if rule.HTTP1Upgrades {
+			// Upgrades have a copy of the route. A first condition on each route ensures that only one evaluates the match.
+			// Envoy passes the other one in about 0.3 microseconds.
+			rules.base = rules.base.plus(cost{match.bytes + c.actionBytes + 2*itemBytes, conditionTime})
 		}
 		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
 			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
@@ -392,6 +396,8 @@ func repeatedSlashesBytes(rules []*lb.Rule) (bytes int64) {
 	return bytes
 }
 
+// rule returns the cost of one copy of a rule, including its guards. It caches the result, because hosts share
+// rules.
 func (m *measurer) rule(rule *lb.Rule) ruleCost {
 	c, known := m.rules[rule]
 	if known {
@@ -450,6 +456,8 @@ func (m *measurer) search(text string, inputBytes int) cost {
 	return cost{e.bytes, time.Duration(inputBytes) * e.match}
 }
 
+// expression returns the cost of a regular expression, and caches it. The analysis is itself expensive, so after the
+// measurer has reached its limit, new expressions are charged the worst case.
 func (m *measurer) expression(text string) expression {
 	e, known := m.expressions[text]
 	if known {

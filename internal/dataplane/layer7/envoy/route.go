@@ -25,6 +25,8 @@ type routePart struct {
 	rejection string
 }
 
+// routeParts encodes the rules and guards of a host in their order of evaluation. Consecutive ones of the same Route
+// form a part. Envoy validates the parts, so that a rejection can be attributed to one Route.
 func routeParts(l *layer7.Listener, h *lb.Host) (parts []*routePart) {
 	for _, step := range stepsOf(l, h) {
 		ref := layer7.RouteRef(step.Tenant, step.Route)
@@ -75,7 +77,9 @@ func parseRouteName(name string) lb.ObjectRef {
 	return layer7.RouteRef(lb.TenantID(tenant), route)
 }
 
-// encodeRule returns a VirtualHost message with the routes for a rule.
+// encodeRule returns the Envoy routes for a rule, as an encoded VirtualHost message. It chooses the action (redirect,
+// forward, or status 503 without a backend), and lets each of ruleFeatures add its settings. CORS and upgrades can
+// need further routes, which go first.
 func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	route := &routev3.Route{
 		Name:  routeName(rule.Tenant, rule.Route),
@@ -95,6 +99,7 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	routes := corsRoutes(route, rule.CORS)
 	if rule.HTTP1Upgrades && route.GetRoute() != nil {
 		routes = append(routes, upgradeRoute(route, rule))
+		matchUpgrades(route, false)
 	}
 
 	host := &routev3.VirtualHost{}

@@ -1,6 +1,8 @@
 package envoy
 
 import (
+	"slices"
+
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -8,6 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// applyDestination sends the requests of a forwarding route to the rule's backend, or splits them among several by
+// weight.
 func applyDestination(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRoute()
 	if action == nil {
@@ -35,7 +39,7 @@ func applyDestination(route *routev3.Route, rule *lb.Rule) {
 // upgradeRoute returns a copy of the route of a rule that takes its upgrades, and forwards them with HTTP/1.1.
 func upgradeRoute(original *routev3.Route, rule *lb.Rule) *routev3.Route {
 	route := proto.CloneOf(original)
-	route.Match.Headers = append(route.Match.Headers, headerMatcher("upgrade", exactMatcher("websocket"))) // See disguiseUpgrades.
+	matchUpgrades(route, true)
 	removeCompression(route)
 
 	action := route.GetRoute()
@@ -46,6 +50,16 @@ func upgradeRoute(original *routev3.Route, rule *lb.Rule) *routev3.Route {
 		weight.Name = backendUse{id: rule.Split[i].Backend, kind: forUpgrades}.clusterName()
 	}
 	return route
+}
+
+// matchUpgrades limits a route to the requests that have an Upgrade header, or to those that have none. Envoy checks
+// the conditions on headers in order, and before the path. So of a rule's two routes, only one evaluates the rule's
+// regular expressions for a request. Package budget relies on that.
+func matchUpgrades(route *routev3.Route, isUpgrade bool) {
+	route.Match.Headers = slices.Insert(route.Match.Headers, 0, &routev3.HeaderMatcher{
+		Name:                 "upgrade",
+		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: isUpgrade},
+	})
 }
 
 func httpClusterName(rule *lb.Rule, id lb.BackendID) string {

@@ -12,8 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// slowRoute returns a Route that uses more than half of the time for the requests of its host. With Pod targets, the
-// copy of the rule for upgrades would double that time.
+// slowRoute returns a Route that uses more than half of the time for the requests of its host.
 func slowRoute(name string, generation, admittedGeneration int64) *v1alpha1.Route {
 	path := &v1alpha1.PathMatch{Type: v1alpha1.PathRegularExpression, Value: "/[ab]*a[ab]{12}c"}
 	return &v1alpha1.Route{
@@ -22,7 +21,7 @@ func slowRoute(name string, generation, admittedGeneration int64) *v1alpha1.Rout
 			ClassName:    "edge",
 			LoadBalancer: "web",
 			VirtualHosts: []v1alpha1.VirtualHost{{Rules: []v1alpha1.RouteRule{{Path: path, Backend: "app"}}}},
-			Backends:     []v1alpha1.RouteBackend{{Name: "app", Selector: map[string]string{"a": "b"}, Port: 80, NodePort: true}},
+			Backends:     []v1alpha1.RouteBackend{{Name: "app", Selector: map[string]string{"a": "b"}, Port: 80}},
 		},
 		Status: v1alpha1.RouteStatus{AdmittedGeneration: admittedGeneration},
 	}

@@ -887,8 +887,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       path: /shop.Cart/Add
     name: prod/rpc-rtyg7xxmkn
     request_headers_to_add:
@@ -899,6 +898,9 @@ virtual_hosts:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       path: /shop.Cart/Add
     name: prod/rpc-rtyg7xxmkn
     request_headers_to_add:
@@ -911,8 +913,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       safe_regex:
         regex: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
     name: prod/rpc-rtyg7xxmkn
@@ -924,6 +925,9 @@ virtual_hosts:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       safe_regex:
         regex: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
     name: prod/rpc-rtyg7xxmkn
@@ -936,12 +940,11 @@ virtual_hosts:
       timeout: 0s
   - match:
       headers:
+      - name: upgrade
+        present_match: true
       - name: version
         string_match:
           exact: "2"
-      - name: upgrade
-        string_match:
-          exact: websocket
       path_separated_prefix: /shop.Search
     name: prod/rpc-rtyg7xxmkn
     request_headers_to_add:
@@ -953,6 +956,8 @@ virtual_hosts:
       timeout: 0s
   - match:
       headers:
+      - name: upgrade
+        present_match: false
       - name: version
         string_match:
           exact: "2"
@@ -973,8 +978,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       path_separated_prefix: /shop.Half
     name: prod/rpc-rtyg7xxmkn
     route:
@@ -987,6 +991,9 @@ virtual_hosts:
         - name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       path_separated_prefix: /shop.Half
     name: prod/rpc-rtyg7xxmkn
     route:
@@ -1011,8 +1018,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       safe_regex:
         regex: /.+/Check
     name: prod/rpc-rtyg7xxmkn
@@ -1024,6 +1030,9 @@ virtual_hosts:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       safe_regex:
         regex: /.+/Check
     name: prod/rpc-rtyg7xxmkn
@@ -1037,8 +1046,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/rpc-rtyg7xxmkn
     route:
@@ -1053,6 +1061,9 @@ virtual_hosts:
           - server
           weight: 1
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/rpc-rtyg7xxmkn
     route:

@@ -896,12 +896,11 @@ virtual_hosts:
             merge-slashes: "true"
   - match:
       headers:
+      - name: upgrade
+        present_match: true
       - name: :method
         string_match:
           exact: POST
-      - name: upgrade
-        string_match:
-          exact: websocket
       path: /cart
     name: prod/shop-hddikht5ig
     route:
@@ -909,6 +908,8 @@ virtual_hosts:
       timeout: 2s
   - match:
       headers:
+      - name: upgrade
+        present_match: false
       - name: :method
         string_match:
           exact: POST
@@ -920,8 +921,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       safe_regex:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
@@ -929,6 +929,9 @@ virtual_hosts:
       cluster: upgrade/prod/shared/30081-22023f04cc990f8024df4a2b8cfe7df5
       timeout: 2s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       safe_regex:
         regex: /items/[0-9]+
     name: prod/shop-hddikht5ig
@@ -937,6 +940,8 @@ virtual_hosts:
       timeout: 2s
   - match:
       headers:
+      - name: upgrade
+        present_match: true
       - name: version
         string_match:
           exact: "2"
@@ -944,9 +949,6 @@ virtual_hosts:
         string_match:
           safe_regex:
             regex: .*Mobile.*
-      - name: upgrade
-        string_match:
-          exact: websocket
       path_separated_prefix: /search
       query_parameters:
       - name: lang
@@ -962,6 +964,8 @@ virtual_hosts:
       timeout: 0s
   - match:
       headers:
+      - name: upgrade
+        present_match: false
       - name: version
         string_match:
           exact: "2"
@@ -985,8 +989,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/shop-hddikht5ig
     route:
@@ -999,6 +1002,9 @@ virtual_hosts:
         - name: upgrade/prod/shared/8080-4b1d21eb7dcca404290c221b22bb88da
           weight: 1
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/shop-hddikht5ig
     route:

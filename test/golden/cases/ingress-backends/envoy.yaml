@@ -1651,14 +1651,16 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
       cluster: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
@@ -1680,14 +1682,16 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
       cluster: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
@@ -1732,8 +1736,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
@@ -1744,6 +1747,9 @@ virtual_hosts:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
@@ -1907,14 +1913,16 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
       cluster: upgrade/prod/shared/30082-a02acd3ae516618a2759b7a087cb0641
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/grpcs-2izvmypyia
     route:
@@ -1931,14 +1939,16 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
       cluster: upgrade/prod/shared/30082-c65ff346b4b72be4990176064685c75e
       timeout: 0s
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/app-protocol-laggwf7q5c
     route:
@@ -2020,8 +2030,7 @@ virtual_hosts:
   - match:
       headers:
       - name: upgrade
-        string_match:
-          exact: websocket
+        present_match: true
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
@@ -2032,6 +2041,9 @@ virtual_hosts:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
+      headers:
+      - name: upgrade
+        present_match: false
       prefix: /
     name: prod/pods-dltk7olk6x
     route:
