@@ -37,7 +37,8 @@ func Address(o *inspect.Objects, a netip.Addr) Explanation {
 	return explainAddress(o, a.String(), privateAddress(o, a))
 }
 
-// explainAddress explains the address a of a pool, which the user knows by the given name.
+// explainAddress builds the result of "fairlead explain address": the pool, the allocation, the holders and the
+// proxies of a. name is what the user asked for, which can be a public IP address or hostname that leads to a.
 func explainAddress(o *inspect.Objects, name string, a netip.Addr) Explanation {
 	e := Explanation{Kind: kindAddress, Subject: "Address " + name, Now: o.Now}
 	if o.IsForbidden("addresses") {
@@ -58,7 +59,7 @@ func explainAddress(o *inspect.Objects, name string, a netip.Addr) Explanation {
 	} else {
 		e.Stages = append(e.Stages, holdersStage(o, entry), servingStage(o, a, entry))
 	}
-	if desired, any := requestsStage(o, a); any {
+	if desired, any := waitingStage(o, a); any {
 		e.Stages = append(e.Stages, desired)
 	}
 	e.conclude()
@@ -350,10 +351,10 @@ func claimEvidence(v *proxystate.Proxy, a netip.Addr) []output.Evidence {
 	return out
 }
 
-// requestsStage lists the LoadBalancers that are waiting for the address. It returns false if there
+// waitingStage lists the LoadBalancers that are waiting for the address. It returns false if there
 // are none.
-func requestsStage(o *inspect.Objects, a netip.Addr) (output.Stage, bool) {
-	r := output.Stage{Name: "requests", State: output.Warning}
+func waitingStage(o *inspect.Objects, a netip.Addr) (output.Stage, bool) {
+	r := output.Stage{Name: "waiting", State: output.Warning}
 	for _, l := range o.LoadBalancers {
 		requests := slices.ContainsFunc(l.Spec.Addresses, func(text string) bool {
 			requested, err := netip.ParseAddr(text)
