@@ -46,6 +46,8 @@ func (h *hubFlags) checkOutput() error {
 	return nil
 }
 
+// hub returns a client for the cluster that --kubeconfig and --context select. It validates --output first, so that a
+// typo fails the command before any request.
 func (h *hubFlags) hub() (*inspect.Hub, error) {
 	if err := h.checkOutput(); err != nil {
 		return nil, err
@@ -111,6 +113,8 @@ proxy and the hub are synchronized.
 	return withUsageExitCode(c)
 }
 
+// status reads the hub and prints one overview for "fairlead status". If only some reads fail, it prints what it has
+// and then returns an error.
 func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) (healthy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
@@ -135,6 +139,8 @@ func (h *hubFlags) status(ctx context.Context, hub *inspect.Hub, out io.Writer) 
 	return v.Healthy, err
 }
 
+// watchStatus implements "fairlead status --watch". It prints an overview every watchInterval until ctx is done, even
+// after errors.
 func (h *hubFlags) watchStatus(ctx context.Context, hub *inspect.Hub, out io.Writer) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
@@ -145,7 +151,7 @@ func (h *hubFlags) watchStatus(ctx context.Context, hub *inspect.Hub, out io.Wri
 		}
 		if err != nil {
 			// Keep watching, because the error may be temporary.
-			fmt.Fprintf(out, "failed to query the hub: %v\n", err)
+			output.NewPrinter(out).Lines("failed to query the hub: " + err.Error())
 		}
 		select {
 		case <-ctx.Done():
