@@ -18,7 +18,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// updateModel applies the changes to the model, and determines the subjects of the pass.
+// updateModel applies the watch events since the last pass to the existing model, which avoids translating all routes
+// again. It marks the objects that the pass must process as affected. It returns false if the caller must build a new
+// model instead.
 func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 	m := s.model
 	if m == nil || changed.rebuild {
@@ -55,7 +57,8 @@ func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 	return m.in.err == nil
 }
 
-// updateObject reads an object of the tenant cluster again.
+// updateObject reads a changed object of the tenant cluster, and updates the model with it. It returns false if the
+// read fails or the change can affect any route, so that the model must be rebuilt.
 func (s *source) updateObject(ctx context.Context, ref reference) bool {
 	m := s.model
 	switch ref.kind {
@@ -83,7 +86,9 @@ func (s *source) updateObject(ctx context.Context, ref reference) bool {
 	return updateConfiguration(m.configuration[ref], o)
 }
 
-// updateConfiguration accepts a new status, such as the one that the agent has written. Both arguments may be nil.
+// updateConfiguration handles a change to an object other than a route, such as a Gateway or policy. If its spec,
+// UID, annotations and deletion timestamp are the same, as after the agent's own status write, it copies next into
+// known. Otherwise it returns false, and the model must be rebuilt. Both arguments may be nil.
 func updateConfiguration(known, next client.Object) bool {
 	if known == nil || next == nil {
 		return known == next
@@ -128,7 +133,9 @@ func sameForGateway(a, b *clusterv1.LoadBalancer) bool {
 		reflect.DeepEqual(withoutPorts(a).Spec, withoutPorts(b).Spec)
 }
 
-// updateSecret accepts new certificates. A Secret that becomes valid or invalid changes its listeners and policies.
+// updateSecret updates the model's copies of a changed Secret, typically after a certificate renewal. It returns
+// false if the model must be rebuilt because listeners or Routes may change too, for example if the Secret is or was
+// invalid, or holds passwords.
 func (m *model) updateSecret(key syncer.Key) bool {
 	secret := m.readSecret(key)
 	for _, use := range m.secrets[key] {
@@ -168,7 +175,8 @@ func (m *model) updateService(key syncer.Key) {
 	}
 }
 
-// sameForRoutes compares all that the translation of a route reads from a Service. Both may be nil.
+// sameForRoutes reports whether two versions of a Service give the same translation of its routes, so that
+// updateService need not repeat it. Both may be nil.
 func (m *model) sameForRoutes(a, b *v1.Service) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -177,6 +185,7 @@ func (m *model) sameForRoutes(a, b *v1.Service) bool {
 	targetTypeB, _ := podtargets.TargetType(b, m.defaults.TargetType(), nil)
 	return a.UID == b.UID &&
 		targetTypeA == targetTypeB &&
+		a.Annotations[kongPlugins] == b.Annotations[kongPlugins] &&
 		a.Spec.Type == b.Spec.Type &&
 		a.Spec.ExternalName == b.Spec.ExternalName &&
 		reflect.DeepEqual(a.Spec.Ports, b.Spec.Ports)

@@ -97,6 +97,7 @@ func changedByUser(before, after *v1.Service) bool {
 func userAnnotations(s *v1.Service) map[string]string {
 	w := maps.Clone(s.Annotations)
 	delete(w, v1alpha1.AnnotationAdoptedAddresses)
+	delete(w, v1alpha1.AnnotationDirectAddresses)
 	delete(w, v1alpha1.AnnotationLoadBalancer)
 	delete(w, v1alpha1.AnnotationPublishedAddresses)
 	return w
