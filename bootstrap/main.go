@@ -1,4 +1,8 @@
 // Command fairlead-bootstrap installs clusters whose API load balancers are Kubernetes Services.
+//
+// A new cluster needs its API's address before it can run a Service. This command therefore reserves static
+// addresses first, renders Services that request them, and moves the DNS names from the temporary bootstrap host to
+// those addresses. Start reading at NewRoot in internal/command.
 package main
 
 import (

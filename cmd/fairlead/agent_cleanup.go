@@ -66,7 +66,9 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 	return c
 }
 
-// cleanupMachines removes the agent's metadata from Machines and their LoadBalancers.
+// cleanupMachines implements "agent cleanup --management". It removes the agent's hooks, annotations and labels
+// from Cluster API Machines, and the finalizers from their LoadBalancers, so that their deletion does not wait for
+// an agent that is gone.
 func cleanupMachines(ctx context.Context, o app.AgentOptions, options cleanup.Options, retries apiretry.Command) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {

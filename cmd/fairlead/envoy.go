@@ -21,6 +21,8 @@ func newEnvoyCommand(log *app.LogOptions) *cobra.Command {
 	return c
 }
 
+// newEnvoyRunCommand returns "fairlead envoy run", which runs Envoy as a child process, drains it on SIGTERM, and
+// exits if it hangs.
 func newEnvoyRunCommand(s *app.EnvoySupervisor, runtimeDir *string, log *app.LogOptions) *cobra.Command {
 	c := &cobra.Command{
 		Use:    "run -- ENVOY [ARGUMENT...]",

@@ -35,6 +35,8 @@ type hookStep struct {
 	run   func(context.Context, *install.Hub) error
 }
 
+// newHookCommand returns "fairlead hook", whose subcommands the Helm charts run to check and prepare an upgrade, a
+// rollback or a removal. Users can also run them by hand.
 func newHookCommand() *cobra.Command {
 	o := &hookOptions{}
 	c := &cobra.Command{Use: "hook", Short: "Run the steps that the Helm charts run before an upgrade, a rollback or a removal"}
@@ -67,6 +69,8 @@ func (o *hookOptions) steps() []hookStep {
 	}
 }
 
+// run connects to the cluster and runs one step of "fairlead hook", with retries while the API server is
+// unavailable. If Helm started the step, run then revokes the hook's permissions, even if the step failed.
 func (o *hookOptions) run(cmd *cobra.Command, step hookStep) error {
 	// The requests of the cleanup need retries too, so this context outlives that of the step.
 	ctx, cancel := context.WithTimeout(cmd.Context(), hookTimeout+hookCleanupTimeout)
@@ -138,6 +142,8 @@ func (o *hookOptions) uninstallHub(ctx context.Context, h *install.Hub) error {
 
 func removeProxies(ctx context.Context, h *install.Hub) error { return h.RemoveProxyPods(ctx) }
 
+// uninstallAgent prepares the removal of the agent's Helm chart. It stops the agent only once no Service, Ingress
+// or Gateway uses it. When a user runs the step, it also removes the tunnel's state.
 func (o *hookOptions) uninstallAgent(ctx context.Context, h *install.Hub) error {
 	if err := h.WaitUntilAgentUnused(ctx, h.Cluster); err != nil {
 		return err

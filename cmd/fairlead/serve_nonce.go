@@ -13,6 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
+// newServeNonceCommand returns the hidden command that runs in the test Pod of "check --connectivity". It answers
+// every HTTP request with the nonce, a value by which the client recognizes that it reached this Pod.
 func newServeNonceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "serve-nonce NONCE", Short: `Run the workload of "check --connectivity"`, Hidden: true, Args: cobra.ExactArgs(1),
@@ -30,6 +32,8 @@ func newServeNonceCommand() *cobra.Command {
 	}
 }
 
+// newRequestNonceCommand returns the hidden command that runs in the client Pod of "check --connectivity". It fails
+// unless the URL answers with the nonce that "serve-nonce" was given.
 func newRequestNonceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "request-nonce URL NONCE", Short: `Run the client of "check --connectivity"`, Hidden: true, Args: cobra.ExactArgs(2),

@@ -115,6 +115,8 @@ func addMapping(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resourc
 // cached objects.
 var disableDeepCopy = true
 
+// tenantCache returns the cache options for the tenant cluster. The agent watches all namespaces, so it trims objects
+// to save memory. If the agent is limited to the Secrets of some namespaces, it watches only those.
 func tenantCache(agent Options) cache.Options {
 	o := cache.Options{
 		DefaultTransform:             trimMetadata,
@@ -250,7 +252,8 @@ func waitForCaches(ctx context.Context, tenant, hub informers, sources []syncer.
 // restore from backup.
 const restoreSampleSize = 8
 
-// newestObjects returns a function that lists the most recently changed objects in the hub cache.
+// newestObjects returns a function that lists the most recently changed objects in the hub cache. The leaseRenewer
+// compares them with the hub, because a restore from backup loses the newest changes first.
 func newestObjects(hub client.Reader, namespace string) func(context.Context) ([]client.Object, error) {
 	return func(ctx context.Context) ([]client.Object, error) {
 		groups, balancers := &v1alpha1.TargetGroupList{}, &clusterv1.LoadBalancerList{}

@@ -42,7 +42,8 @@ type defaults struct {
 	subscribers []chan event.GenericEvent
 }
 
-// Start fills the cache until ctx ends.
+// Start watches the Tenant's copy and the LoadBalancerClasses in the hub until ctx ends. It notifies the sources
+// after the first sync and after each change, so that they reconcile with the new settings.
 func (d *defaults) Start(ctx context.Context) error {
 	handlers := map[client.Object]toolscache.ResourceEventHandlerFuncs{
 		&v1.ConfigMap{}:               {AddFunc: d.observeTenant, UpdateFunc: func(_, next any) { d.observeTenant(next) }},
@@ -68,6 +69,9 @@ func (d *defaults) Start(ctx context.Context) error {
 	return d.hub.Start(ctx)
 }
 
+// observeTenant handles a new version of the ConfigMap in which the manager publishes the Tenant to the agent. A
+// changed spec notifies the sources. A new cluster binding or a hub restore calls d.changed, so that the agent checks
+// whether it must register again.
 func (d *defaults) observeTenant(configMap any) {
 	published, err := tenantcopy.Decode(configMap.(*v1.ConfigMap), d.tenantName)
 	if err != nil {
@@ -95,6 +99,7 @@ func specChanged(old, next client.Object) bool {
 	return old.GetGeneration() != next.GetGeneration() || old.GetUID() != next.GetUID()
 }
 
+// notify signals all subscribers of SettingsChanged without blocking. A pending signal also covers this change.
 func (d *defaults) notify() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -170,7 +175,8 @@ func (d *defaults) Class() string {
 	return tenancy.DefaultClass(d.Tenant(), tenancy.Items(list.Items))
 }
 
-// CheckClass implements syncer.Defaults.
+// CheckClass implements syncer.Defaults. It returns why the tenant cannot use a LoadBalancerClass, or nil, so that
+// the agent does not move a working object to a class that the hub would reject.
 func (d *defaults) CheckClass(name string) *diagnostic.Problem {
 	t, class := d.Tenant(), &v1alpha1.LoadBalancerClass{}
 	if t == nil {

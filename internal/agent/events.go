@@ -56,7 +56,8 @@ func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Lo
 	}
 }
 
-// emit queues an event without blocking.
+// emit queues a Kubernetes event without blocking. It drops the event if its namespace has used up its share of the
+// queue, so that one namespace cannot crowd out the events of the others.
 func (r *recorder) emit(h syncer.Event) {
 	e := newEvent(r.instance, r.clusterUID, h)
 
@@ -81,6 +82,8 @@ func (r *recorder) dequeued(e *eventsv1.Event) {
 	}
 }
 
+// newEvent builds the Kubernetes Event for h. An event without an object concerns the whole cluster, and is attached
+// to the Namespace kube-system.
 func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 	if h.About == (v1.ObjectReference{}) {
 		h.About = v1.ObjectReference{APIVersion: "v1", Kind: "Namespace", Name: metav1.NamespaceSystem, UID: types.UID(clusterUID)}
@@ -128,6 +131,7 @@ func (r *recorder) Start(ctx context.Context) error {
 	return nil
 }
 
+// write creates an event in the tenant cluster. It drops the event after a permanent error or maxEventAttempts.
 func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 	var err error
 	for range maxEventAttempts {

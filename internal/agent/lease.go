@@ -215,7 +215,8 @@ func leaseEpoch(l *coordinationv1.Lease) int64 {
 	return n
 }
 
-// renewLease applies the agent's Lease and returns the new renew time.
+// renewLease applies the agent's Lease and returns the new renew time. The Lease tells the manager that the agent is
+// alive, which cluster it runs in, and the last hub recovery (epoch) after which it has rewritten its objects.
 func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int64, timeout time.Duration) (metav1.MicroTime, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -262,6 +263,8 @@ func onReconnect(cfg *rest.Config, notify func()) *rest.Config {
 	return cfg
 }
 
+// reconnectTransport detects the end of an API server outage: it calls notify for the first response with status 200
+// after a request has failed without a response.
 type reconnectTransport struct {
 	next        http.RoundTripper
 	notify      func()

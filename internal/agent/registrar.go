@@ -213,8 +213,9 @@ func (a *cachedResponse[T]) get(l *identityLookup, read func() (T, error)) error
 	return nil
 }
 
-// resumeLookup reads the Tenant and the UIDs of the tenant cluster and the hub, skipping those that
-// are cached in l. On error, it also returns the values read so far.
+// resumeLookup reads the Tenant and the UIDs of the tenant cluster and the hub, skipping those that are cached in l.
+// On error, it also returns the values read so far. Registration and Lease renewals use the result to check that the
+// Tenant is bound to this cluster, and that neither cluster was replaced.
 func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout time.Duration) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -187,7 +187,9 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
 }
 
-// GuardAliases runs aliases.Guard until ctx ends. It has its own cache, because the manager's waits for the hub.
+// GuardAliases disables the tunnel aliases of deleted Pods until ctx ends, even while the hub is unreachable; see
+// aliases.Guard. It has its own Pod cache, because the controller manager starts only after the agent has registered
+// with the hub.
 func GuardAliases(ctx context.Context, o Options) error {
 	config := apiretry.WithReconnect(o.Tenant)
 	mapper, err := newRESTMapper(config, nil)
@@ -205,6 +207,8 @@ func GuardAliases(ctx context.Context, o Options) error {
 	return aliases.Guard(ctx, pods, live, o.Logger)
 }
 
+// addConnectorKeeper makes the leader maintain the keys and peers of the tunnel's connectors. The Keeper also runs
+// without a tunnel, to withdraw keys that were published earlier.
 func addConnectorKeeper(mgr manager.Manager, hub client.Writer, settings cache.Cache, o Options) error {
 	keeper := &connectors.Keeper{
 		Enabled:     o.Tunnel,
@@ -220,6 +224,7 @@ func addConnectorKeeper(mgr manager.Manager, hub client.Writer, settings cache.C
 	return mgr.Add(manager.RunnableFunc(func(ctx context.Context) error { return keeper.Run(ctx, settings) }))
 }
 
+// addTrafficMetrics exports the proxies' traffic counters for this cluster as Prometheus metrics of the agent.
 func addTrafficMetrics(mgr manager.Manager, hubConfig *rest.Config, hub client.Reader, o Options) error {
 	if o.TrafficMetricsObjects <= 0 {
 		return nil
@@ -267,6 +272,8 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 	return sources, nil
 }
 
+// addController starts a source's controller with mgr, and connects each of its watches to the cache of the tenant
+// cluster or of the hub.
 func addController(mgr manager.Manager, hub cluster.Cluster, spec syncer.Controller, log *slog.Logger) error {
 	skip := true // Skip the check for unique controller names, because several agents may run in one process.
 	c, err := controller.New(spec.Name, mgr, controller.Options{

@@ -92,8 +92,9 @@ func newTenantInformer(
 	return toolscache.NewSharedIndexInformer(source, kind, resync, indexers)
 }
 
-// withTrimmedPages answers each list request with all objects. If it returned single pages, an informer whose
-// continue token has expired would take the first page for the whole list.
+// withTrimmedPages returns a ListerWatcher that lists in small pages and trims each page before it reads the next,
+// which limits the agent's peak memory. It returns all objects as one list. If it returned single pages, an informer
+// whose continue token has expired would take the first page for the whole list.
 func withTrimmedPages(source toolscache.ListerWatcher, trim toolscache.TransformFunc) toolscache.ListerWatcher {
 	api := toolscache.ToListerWatcherWithContext(source)
 	list := func(ctx context.Context, _ metav1.ListOptions) (runtime.Object, error) {

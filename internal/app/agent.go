@@ -198,6 +198,8 @@ func capiSetup(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.
 	}
 }
 
+// newAgent builds the agent's controllers for one session with the hub. The supervisor calls it at startup, and
+// again whenever the controllers must restart, for example after losing leadership.
 func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface, registrar *agent.Registrar, session *agent.Session) (*instance, error) {
 	registry := prometheus.NewRegistry()
 	options.Metrics = registry

@@ -75,8 +75,8 @@ func (r *connector) WaitReason() string {
 	return ""
 }
 
-// connect calls create once the hub is reachable. If create fails because the hub is down again or
-// still starting, connect retries.
+// connect lets the manager start during a hub outage without crashing. It calls create once the hub is reachable,
+// and retries if create fails because the hub is down again or still starting.
 func (r *connector) connect(ctx context.Context, create func() (*instance, error)) (*instance, error) {
 	start := time.Now()
 	for {

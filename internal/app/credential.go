@@ -34,8 +34,9 @@ func annotate(ctx context.Context, hub *rest.Config, resource schema.GroupVersio
 	return err
 }
 
-// renewToken renews the token of hub until ctx is done, and returns a config that uses it. It
-// records the expiry on the given object.
+// renewToken keeps the hub token of an agent or proxy valid until ctx is done, and returns a config that always uses
+// the current token. It first exchanges a join token. It annotates the given hub object with the expiry, for
+// "fairlead check". If o.Lifetime is zero, it returns hub unchanged.
 func renewToken(ctx context.Context, hub *rest.Config, o credential.Options, metrics prometheus.Registerer, resource schema.GroupVersionResource, namespace, name string) (*rest.Config, error) {
 	if o.Lifetime == 0 && credential.Parse(hub.BearerToken).IsJoinToken() {
 		return nil, errors.New("the hub's kubeconfig has a join token, which must be exchanged; set --token-lifetime, such as 720h")

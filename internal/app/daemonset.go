@@ -146,7 +146,9 @@ func (p *proxyPod) watchNode(ctx context.Context, changed chan struct{}) {
 	}
 }
 
-// updateProxy records the Node on the Proxy, and starts or ends the proxy's own drain. node may be nil.
+// updateProxy records on the Proxy object which Node it runs on, and starts or ends the drain that the proxy
+// requests for itself. It does not end a drain while the tunnels are still connecting, because traffic would return
+// too early. node may be nil.
 func (p *proxyPod) updateProxy(ctx context.Context, node *corev1.Node, cause drainCause) error {
 	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		proxy := &v1alpha1.Proxy{}
@@ -171,7 +173,8 @@ func (p *proxyPod) updateProxy(ctx context.Context, node *corev1.Node, cause dra
 	})
 }
 
-// followNode drains the proxy while its Node is cordoned or surplus.
+// followNode drains the proxy while its Node is cordoned, or while the manager's placement label says that the Node
+// no longer needs a proxy. The label counts only if the DaemonSet uses it.
 func (p *proxyPod) followNode(ctx context.Context, node *corev1.Node) error {
 	state := placement.StateOf(node)
 	if state != placement.Active {
@@ -219,7 +222,9 @@ func (p *proxyPod) waitForNodeDeletion(ctx context.Context) bool {
 	return false
 }
 
-// isRemoved reports whether no other process will replace this one on its Node. In doubt, it returns false.
+// isRemoved tells a terminating proxy whether it is leaving its Node for good and must clean up the host, or is only
+// being restarted. It retries during a hub outage. In doubt it returns false, which leaves the forwarding rules in
+// place.
 func (p *proxyPod) isRemoved(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, removalCheckTimeout)
 	defer cancel()
@@ -245,6 +250,8 @@ func isHubStopped(err error) bool {
 	return errors.As(err, &network) && network.Op == "dial" && !network.Timeout()
 }
 
+// checkRemoved makes one attempt for isRemoved. The proxy is gone for good if its Node, DaemonSet or namespace is
+// deleted, or if the DaemonSet will not run another Pod on this Node.
 func (p *proxyPod) checkRemoved(ctx context.Context) (bool, error) {
 	node, err := p.node(ctx)
 	if err != nil {
@@ -293,8 +300,9 @@ func (p *proxyPod) isPodDeleted(ctx context.Context, set *appsv1.DaemonSet) (boo
 	return !slices.ContainsFunc(pods.Items, remains), nil
 }
 
-// mustDrainToStop reports whether external load balancers would send connections to a host that cannot serve
-// them, or tunnels end with this process. The next process ends the drain.
+// mustDrainToStop reports whether a proxy that is only restarting must drain first. Usually the kernel and Envoy
+// keep forwarding without it. A drain is needed if userspace tunnels end with this process, or if external load
+// balancers would keep sending connections to a host that cannot serve them. The next process ends the drain.
 func (p *proxyPod) mustDrainToStop(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
 	defer cancel()
@@ -353,7 +361,9 @@ func (p *proxyPod) drain(ctx context.Context, cause drainCause) {
 	}
 }
 
-// isDrainOver reports whether a draining proxy has nothing left to wait for.
+// isDrainOver reports whether a draining proxy can stop before its timeout. External load balancers must no longer
+// be deregistering it. Beyond that, either its connections have closed, or waiting is useless because no other proxy
+// can take over its traffic.
 func isDrainOver(proxy *v1alpha1.Proxy) bool {
 	a := proxy.Status.Announcement
 	switch {

@@ -21,6 +21,8 @@ const (
 	drainForSurplus drainCause = "Surplus"
 )
 
+// drainCauseOf returns why the proxy on a Node should drain: the Node is cordoned, or the manager has not chosen it
+// to run a proxy. Otherwise it returns noDrain.
 func drainCauseOf(node *corev1.Node, state placement.State) drainCause {
 	if node.Spec.Unschedulable {
 		return drainForCordon

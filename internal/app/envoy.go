@@ -18,7 +18,8 @@ func EnvoySocketDir(runtimeDir string) string {
 	return HTTPOptions{RuntimeDir: runtimeDir}.envoySocketDir()
 }
 
-// startPublishingSupervisor works in the background, because a slow or full disk must not delay the proxy.
+// startPublishingSupervisor copies this binary to the state directory, from which Envoy's Pod runs it as "fairlead
+// envoy". It retries in the background, because a slow or full disk must not delay the proxy.
 func startPublishingSupervisor(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -82,6 +82,7 @@ func httpDataplanes() map[string]func(serverOptions) (layer7.Server, error) {
 // HTTPDataplanes returns the sorted names of all HTTP data planes.
 func HTTPDataplanes() []string { return slices.Sorted(maps.Keys(httpDataplanes())) }
 
+// newHTTPDataplane creates the HTTP data plane that --http-dataplane selects, and rejects flags that do not fit it.
 func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Registerer) (*layer7.Dataplane, error) {
 	name := cmp.Or(o.HTTP.Dataplane, "builtin")
 	create, ok := httpDataplanes()[name]

@@ -113,6 +113,9 @@ type supervisor struct {
 	current atomic.Pointer[instance]
 }
 
+// run serves metrics and health checks, and runs one controller-runtime manager after another until ctx ends. It
+// restarts after any error once this process has been the leader. Before that, only temporary errors are retried, so
+// that a misconfiguration ends the process.
 func (s *supervisor) run(ctx context.Context) error {
 	stop, err := s.serve()
 	if err != nil {

@@ -78,6 +78,7 @@ type ManagerOptions struct {
 	ProxyPlacement proxyplacement.Options
 }
 
+// autoJoin parses the --auto-join flags, with which the manager joins labeled Cluster API Clusters by itself.
 func (o *ManagerOptions) autoJoin() (autojoin.Options, error) {
 	options := autojoin.Options{Server: o.AutoJoinServer, Namespaces: o.AutoJoinNamespaces}
 	for _, text := range o.AutoJoinNetworks {
@@ -139,6 +140,8 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	return nil
 }
 
+// newManager builds the manager's caches and controllers for one term of leadership. Their requests pass through a
+// write fence, which blocks writes once leadership may be lost or the hub has been restored or replaced.
 func newManager(
 	ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options, watches *watchhealth.Monitor,
 ) (*instance, error) {
@@ -259,7 +262,8 @@ func managerCache() cache.Options {
 	}
 }
 
-// compactWith returns a cache transform for a kind of which a hub has very many objects.
+// compactWith returns a cache transform that saves memory for a kind of which a hub has very many objects. It drops
+// the managed fields, and calls shrink on each new object.
 func compactWith[T client.Object](shrink func(T)) func(any) (any, error) {
 	return func(in any) (any, error) {
 		// An object without managed fields may be in the cache already, and must not be modified.

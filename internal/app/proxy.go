@@ -76,7 +76,8 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	return runProxy(ctx, o, nil)
 }
 
-// runProxy runs a proxy. It drains once removed, which may be nil, returns true.
+// runProxy builds a proxy from its flags, with data planes, health checks, announcement and tunnels, and runs it
+// until ctx ends. removed may be nil. It reports that the proxy is leaving its Node for good, and so must drain.
 func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -240,6 +241,9 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	return p.Run(ctx)
 }
 
+// parseTargetFlags parses the flags for targets that a proxy normally refuses. --allow-targets permits protected
+// addresses, such as loopback, and --host-target-ports lists the ports of this host and the hub's control plane
+// nodes that can be targets. A single port counts as a range of one.
 func (o *ProxyOptions) parseTargetFlags(into *translate.Options) error {
 	for _, s := range o.AllowTargets {
 		p, err := netip.ParsePrefix(s)
@@ -269,6 +273,8 @@ func DefaultPrivatePorts() string {
 	return fmt.Sprintf("%d-%d", hostports.DefaultFirstPort, hostports.DefaultLastPort)
 }
 
+// newHostPorts returns the table that gives listeners ports from --private-ports and redirects clients to them, so
+// that a load balancer's port cannot conflict with a daemon on the host.
 func (o *ProxyOptions) newHostPorts() (*hostports.Table, error) {
 	ports, err := ipam.ParsePortRange(cmp.Or(o.PrivatePorts, DefaultPrivatePorts()))
 	if err != nil {
@@ -360,7 +366,8 @@ func raiseFileLimit(log *slog.Logger) {
 	log.Debug("open file limit", "files", limit.Cur)
 }
 
-// localAddressReader returns the function for proxy.Options.LocalAddresses.
+// localAddressReader returns a function that reads the host's own addresses and Node IPs, and detects whether an
+// eBPF network plugin handles Services on this host. It is the value for proxy.Options.LocalAddresses.
 func localAddressReader(log *slog.Logger) func() (lb.LocalAddresses, error) {
 	detector := ebpf.Detector{Logger: log}
 	// Unlike KUBERNETES_SERVICE_HOST, which some clusters override, this variable always holds the cluster IP.

@@ -52,6 +52,8 @@ func (o *ProxyTunnelOptions) validate() error {
 	return nil
 }
 
+// newTunnels creates the controller for the proxy's WireGuard tunnels, and passes their state to the health checker
+// and the traffic monitor. The tunnels survive a restart only if the kernel's interface still exists.
 func (o *ProxyOptions) newTunnels(checker *health.Checker, m *monitor.Monitor, registry prometheus.Registerer) *tunnels.Controller {
 	_, deviceErr := net.InterfaceByName(tunnelDevice)
 	return tunnels.New(tunnels.Options{

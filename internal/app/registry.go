@@ -91,6 +91,8 @@ func DefaultNodePorts() string {
 	return fmt.Sprintf("%d-%d", nftables.DefaultFirstNodePort, nftables.DefaultLastNodePort)
 }
 
+// newNftables creates the data plane for --dataplane=nftables. It pairs nftables with the builtin data plane, which
+// serves the ports that need the PROXY protocol.
 func newNftables(o DataplaneOptions) (dataplane.Dataplane, error) {
 	if len(o.BindAs) > 0 {
 		return nil, errors.New("--bind-as is not supported because nftables does not bind sockets; remove the flag, or use --dataplane builtin")

@@ -142,7 +142,9 @@ type pollingMapper struct {
 	polling sync.Mutex
 }
 
-// RESTMapping implements meta.RESTMapper.
+// RESTMapping implements meta.RESTMapper. Controllers poll for optional kinds, such as those of Cluster API. If a
+// kind was missing before, it checks only that kind's API group, and returns the earlier error if it is still
+// missing.
 func (p *pollingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	key := kind.WithVersion(strings.Join(versions, ","))
 	if noMatch, ok := p.missing.Get(key); ok {

@@ -62,7 +62,9 @@ func (o *AgentOptions) addTrafficServer(mgr manager.Manager, tenant, hub *rest.C
 	return serveStreams(mgr, o.TrafficAddress, server, func() bool { return true }, o.Logger)
 }
 
-// serveStreams serves with a self-signed certificate while mgr runs.
+// serveStreams serves the WebSocket streams of traffic metrics and access logs on every replica while mgr runs.
+// While active returns false, clients are told to try another replica. The certificate is self-signed, because the
+// API server's Service proxy does not verify it.
 func serveStreams(mgr manager.Manager, address string, server *stream.Server, active func() bool, log *slog.Logger) error {
 	certificates, err := selfSignedTLSConfig()
 	if err != nil {

@@ -1,5 +1,7 @@
 // Package dns publishes address records without overwriting the records of others. A TXT record
 // beside each name marks its owner. Subpackages implement the protocols of DNS servers.
+//
+// Start at Publish.
 package dns
 
 import (

@@ -18,7 +18,8 @@ func (h *Hub) externalLoadBalancers(ctx context.Context) ([]corev1.Service, erro
 	return services.Items, err
 }
 
-// deleteExternalLoadBalancers deletes the Services that the manager has left, and waits for them.
+// deleteExternalLoadBalancers deletes the hub's remaining Services for cloud load balancers during an uninstall, and
+// waits until they are gone, so that none keeps being billed.
 func (h *Hub) deleteExternalLoadBalancers(ctx context.Context) error {
 	services, err := h.externalLoadBalancers(ctx)
 	if err != nil {
@@ -32,7 +33,9 @@ func (h *Hub) deleteExternalLoadBalancers(ctx context.Context) error {
 	return h.waitForExternalLoadBalancers(ctx, anyService)
 }
 
-// externalLoadBalancersOf returns the names of the Services in front of a Tenant's addresses. t may be nil.
+// externalLoadBalancersOf returns the names of the hub's Services for the cloud load balancers in front of a
+// Tenant's addresses. Leave reads them before it deletes the Tenant, to wait for their deletion afterward. t may be
+// nil.
 func (h *Hub) externalLoadBalancersOf(ctx context.Context, t *v1alpha1.Tenant) (sets.Set[string], error) {
 	names := sets.New[string]()
 	if t == nil {

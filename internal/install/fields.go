@@ -77,6 +77,8 @@ func hubCRDs(kinds ...string) ([]*unstructured.Unstructured, error) {
 	}), nil
 }
 
+// checkFields returns ErrUnknownFields if existing objects have spec fields that the given CRDs lack. This stops a
+// downgrade that would silently drop settings, which may restrict access.
 func (c *Cluster) checkFields(ctx context.Context, definitions []*unstructured.Unstructured) error {
 	var problems []string
 	for _, definition := range definitions {

@@ -26,8 +26,9 @@ const annotationServer = "fairlead.dev/server"
 
 func (h *Hub) serverRecord(server string) string { return h.UID + " " + server }
 
-// withAgentConnection returns a Hub whose Server and ProxyURL default to those of the cluster's agent.
-// It does not change h, which automatic joins share among clusters.
+// withAgentConnection returns a Hub whose Server and ProxyURL default to those of the cluster's installed agent, so
+// that joining again, as for an upgrade, needs neither --server nor --proxy-url. It does not change h, which
+// automatic joins share among clusters.
 func (h *Hub) withAgentConnection(ctx context.Context, cluster *Cluster) (*Hub, error) {
 	secret := &corev1.Secret{}
 	err := cluster.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: kubeconfigSecret}, secret)
@@ -92,7 +93,9 @@ func (h *Hub) httpProxy() (*url.URL, error) {
 	return proxy, nil
 }
 
-// inheritedProxy returns the proxy that belongs to the address in the administrator's kubeconfig, or nil.
+// inheritedProxy returns the HTTP proxy in the administrator's kubeconfig as the default for a joining agent or
+// proxy. It returns nil if --server names another address, or if the proxy is on loopback. It fails if the URL has
+// the administrator's credentials, which must not be passed on.
 func (h *Hub) inheritedProxy() (*url.URL, error) {
 	if h.Server != "" || h.Config.Proxy == nil {
 		return nil, nil

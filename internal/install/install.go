@@ -1,5 +1,8 @@
 // Package install adds tenant clusters and proxy hosts to a hub, and removes them and the hub.
 // Every operation can be repeated after a failure.
+//
+// The CLI, the Helm hooks and the manager's automatic joins use it. Start at Hub.Join, Hub.Leave and
+// Hub.PrepareUninstall.
 package install
 
 import (
@@ -44,6 +47,8 @@ func ConnectWithoutTimeout(ctx context.Context, cfg *rest.Config) (*Cluster, err
 	return connect(ctx, cfg, gatewayapi.NewClient)
 }
 
+// connect creates a client with newClient, and reads the UID of kube-system, which both tests the connection and
+// identifies the cluster.
 func connect(ctx context.Context, cfg *rest.Config, newClient client.NewClientFunc) (*Cluster, error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
@@ -84,7 +89,8 @@ type Hub struct {
 
 func (h *Hub) progress(format string, args ...any) { h.Progress(fmt.Sprintf(format, args...)) }
 
-// wait calls check until it returns nil. Its error says what is missing.
+// wait polls check until it returns nil or ctx ends. check's error says what is still missing. The user sees it as
+// progress whenever it changes, and in the error after a timeout.
 func (h *Hub) wait(ctx context.Context, what string, check func() error) error {
 	last := errors.New("no answer")
 	for {

@@ -95,6 +95,9 @@ func remedyForService(s *corev1.Service) remedy {
 	return stopExposing
 }
 
+// remedyForLoadBalancer returns what the user must do to get rid of a hub LoadBalancer that blocks a removal.
+// Usually that is to delete its origin. A Service that also belongs to another load balancer must survive, so the
+// user only removes the label or sets the annotation that makes Fairlead serve it.
 func remedyForLoadBalancer(l *clusterv1.LoadBalancer) remedy {
 	switch {
 	case v1alpha1.OriginOf(l).Kind != v1alpha1.OriginService, l.Annotations[v1alpha1.AnnotationRetainUntil] != "":

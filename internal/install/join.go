@@ -92,6 +92,8 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	return hub.join(ctx, cluster, o)
 }
 
+// join performs Join. It checks versions and name conflicts, and fills in unset options from the installed agent and
+// the cluster. Only then does it write the Tenant, issue a token and install the agent.
 func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
 	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
 		return nil, err
@@ -186,8 +188,9 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	return joined, nil
 }
 
-// isOwnCluster reports whether cluster is the hub. The UID alone proves nothing, because every agent can
-// read it, and an API server can report any. Automatic joins leave h.UID empty.
+// isOwnCluster reports whether the joining cluster is the hub itself, whose Tenant may then use the hub's Nodes as
+// targets. It also compares the API server's address, because any cluster can claim the hub's UID. Automatic joins
+// leave h.UID empty.
 func (h *Hub) isOwnCluster(cluster *Cluster) bool {
 	if h.UID == "" || cluster.UID != h.UID {
 		return false
@@ -200,7 +203,9 @@ func (h *Hub) isOwnCluster(cluster *Cluster) bool {
 	return true
 }
 
-// chooseCIDRs sets o.TargetCIDRs if the Tenant needs them. It returns the value for Joined.Withheld.
+// chooseCIDRs derives o.TargetCIDRs, the networks to which the Tenant may send traffic, from the cluster's Nodes if
+// the Tenant would otherwise have neither these nor a tunnel. It returns a description of the ranges that it
+// refused, or "".
 func (h *Hub) chooseCIDRs(ctx context.Context, cluster *Cluster, o *JoinOptions, existing *v1alpha1.Tenant) (string, error) {
 	if !o.needsCIDRs(existing) {
 		return "", nil
@@ -243,7 +248,8 @@ func rebindAdvice(tenant string, cluster *Cluster) string {
 Then join again. Add --target-cidr if the nodes are in other subnets now.`, tenant, v1alpha1.AnnotationClusterUID, cluster.UID)
 }
 
-// checkBinding fails if the name belongs to another cluster, or the cluster has another name.
+// checkBinding guards against a wrong name or kubeconfig context. It fails if the named Tenant is bound to another
+// cluster, or if this cluster has already joined under another name.
 func (h *Hub) checkBinding(ctx context.Context, name string, cluster *Cluster) error {
 	tenants := &v1alpha1.TenantList{}
 	if err := h.List(ctx, tenants); err != nil {
@@ -316,6 +322,8 @@ func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions,
 	return cluster.Apply(ctx, client.ApplyConfigurationFromUnstructured(deployment), client.ForceOwnership)
 }
 
+// agentDeployment returns the agent's Deployment with the image and flags for this join. A checksum of the hub's
+// connection settings restarts the Pods when those change.
 func (h *Hub) agentDeployment(ctx context.Context, cluster *Cluster, o JoinOptions) (*unstructured.Unstructured, error) {
 	d, err := agent.Deployment()
 	if err != nil {
@@ -441,7 +449,8 @@ func (c *Cluster) podProblem(ctx context.Context, pod *corev1.Pod) string {
 // lostElection is what client-go logs if another replica creates the leader election Lease first.
 const lostElection = "Error initially creating lease lock"
 
-// lastError returns the last error in a Pod's log, or "".
+// lastError returns the last error that a Pod has logged in the past 30 seconds, or "". Join shows it to explain why
+// a running agent or connector is not ready, for example because it cannot reach the hub.
 func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string) {
 	core, err := corev1client.NewForConfig(c.Config)
 	if err != nil {

@@ -26,7 +26,8 @@ func (c *Cluster) allowDeletion(ctx context.Context, o client.Object) error {
 	return nil
 }
 
-// withoutProtection calls remove while o may be deleted. If that fails, it protects o again.
+// withoutProtection annotates o so that the admission policy against mistaken deletions lets it be deleted, and
+// calls remove. If that fails, it removes the annotation, so that o does not stay unprotected.
 func (h *Hub) withoutProtection(ctx context.Context, o client.Object, remove func() error) error {
 	if err := h.allowDeletion(ctx, o); err != nil {
 		return err

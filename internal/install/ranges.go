@@ -48,6 +48,8 @@ type rangeRules struct {
 	automatic *AutomaticJoin
 }
 
+// readRangeRules reads the other Tenants and the hub's own networks, against which a joining cluster's target ranges
+// are checked for conflicts.
 func (h *Hub) readRangeRules(ctx context.Context, o JoinOptions) (*rangeRules, error) {
 	tenants := &v1alpha1.TenantList{}
 	if err := h.List(ctx, tenants); err != nil {
@@ -69,6 +71,8 @@ func (h *Hub) readRangeRules(ctx context.Context, o JoinOptions) (*rangeRules, e
 }
 
 // ReadHubNetworks returns the hub's Service and Pod networks.
+// Join uses them to withhold target ranges that lead into the hub. The Pod networks are estimated from the Nodes'
+// Pod CIDRs.
 func ReadHubNetworks(ctx context.Context, hub client.Client) (tenancy.HubNetworks, error) {
 	services, err := servicenetwork.Read(ctx, hub, hub)
 	if err != nil {
@@ -96,7 +100,9 @@ func ReadHubNetworks(ctx context.Context, hub client.Client) (tenancy.HubNetwork
 	return tenancy.HubNetworks{Services: services, Pods: slices.SortedFunc(maps.Keys(pods), netip.Prefix.Compare)}, nil
 }
 
-// add grants or withholds the network around an address that a Node reports.
+// add decides whether a joining cluster gets the network around a Node's address as a target range, and records the
+// result in p. It withholds a network that conflicts with the hub or another Tenant, is implausible for a cluster,
+// or is outside --auto-join-networks in an automatic join.
 func (r *rangeRules) add(p *proposal, address netip.Addr, network netip.Prefix) {
 	network, isPermitted := r.narrow(address, network)
 	conflict := tenancy.RangeConflict(r.tenant, network, r.tenants, r.hub)
@@ -113,7 +119,8 @@ func (r *rangeRules) add(p *proposal, address netip.Addr, network netip.Prefix) 
 	}
 }
 
-// narrow returns the largest part of network that contains address and is permitted, or network and false.
+// narrow shrinks network around address until it fits into --auto-join-networks. If address is outside those, it
+// returns network and false. A manual join has no such limit.
 func (r *rangeRules) narrow(address netip.Addr, network netip.Prefix) (netip.Prefix, bool) {
 	if r.automatic == nil {
 		return network, true

@@ -53,9 +53,9 @@ func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace st
 	return meta.EachListItem(list, func(o runtime.Object) error { return do(o.(client.Object)) })
 }
 
-// checkUnused returns an InUseError if a hub namespace has load balancers. "" means all namespaces.
-// It first waits for those that are being deleted. Requests that the hub has refused do not count, and
-// refused holds their namespaces.
+// checkUnused keeps a leave or an uninstall from cutting off traffic. It returns an InUseError if a hub namespace
+// has LoadBalancers or Routes in use, and otherwise waits for those that are being deleted. "" means all namespaces.
+// Objects that the hub has refused serve nothing and do not count; refused lists their namespaces for removeTenant.
 func (h *Hub) checkUnused(ctx context.Context, namespace string) (refused sets.Set[string], err error) {
 	var tenants v1alpha1.TenantList
 	if err := h.List(ctx, &tenants); err != nil {
@@ -195,7 +195,8 @@ func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
 	return slices.Concat(services, ingresses, gateways).orNil()
 }
 
-// servedObjects describes the objects of a kind that the agent serves.
+// servedObjects lists the Services or Ingresses that would lose their load balancer if the agent were removed, each
+// with what the user must do first.
 func (c *Cluster) servedObjects(ctx context.Context, kind string, list client.ObjectList) (InUseError, error) {
 	var served InUseError
 	err := c.each(ctx, list, "", func(o client.Object) error {

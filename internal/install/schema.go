@@ -46,7 +46,8 @@ func (s fieldSchema) field(name string) fieldSchema {
 	return s.child("additionalProperties")
 }
 
-// covers reports whether s has every field of other.
+// covers reports whether s has every field of other, at any depth. If not, replacing a CRD's schema other with s
+// could prune fields of stored objects.
 func (s fieldSchema) covers(other fieldSchema) bool {
 	if s == nil || other == nil {
 		return other == nil

@@ -19,7 +19,8 @@ import (
 
 const secretNamespacesFlag = "--secret-namespaces"
 
-// chooseSecretNamespaces sets and validates o.SecretNamespaces. installed may be nil.
+// chooseSecretNamespaces decides in which namespaces the agent may read Secrets, and validates the list. Without the
+// flag, an installed agent keeps its list, so that an upgrade does not widen its access. installed may be nil.
 func (o *JoinOptions) chooseSecretNamespaces(installed *appsv1.Deployment) error {
 	if o.SecretNamespaces == nil && installed != nil {
 		o.SecretNamespaces = secretNamespacesOf(installed.Spec.Template.Spec.Containers[0].Args)
@@ -35,7 +36,8 @@ func (o *JoinOptions) chooseSecretNamespaces(installed *appsv1.Deployment) error
 	return nil
 }
 
-// secretNamespacesOf accepts each spelling of the flag, because an administrator may have added it by hand.
+// secretNamespacesOf returns the values of --secret-namespaces in an installed agent's arguments. It accepts both
+// "--flag=value" and "--flag value", because an administrator may have added the flag by hand.
 func secretNamespacesOf(args []string) (namespaces []string) {
 	for i, arg := range args {
 		list, found := strings.CutPrefix(arg, secretNamespacesFlag+"=")

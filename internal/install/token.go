@@ -99,6 +99,8 @@ func (h *Hub) ensureTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 	return t, h.waitForCondition(ctx, t, v1alpha1.ConditionReady, "the manager to set up the Tenant")
 }
 
+// createTenant creates the Tenant for a joining cluster, and tells the user what it may reach. It refuses a name
+// that an unrelated hub namespace already has, because the Tenant's namespace gets the same name.
 func (h *Hub) createTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tenant, error) {
 	if o.needsCIDRs(nil) {
 		return nil, fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes, or use --tunnel", o.Name)
@@ -177,6 +179,8 @@ func (h *Hub) updateTenant(ctx context.Context, t *v1alpha1.Tenant, o TenantOpti
 	return nil
 }
 
+// waitForCondition polls t until its condition of type kind is true. Meanwhile, the user sees the condition's
+// message.
 func (h *Hub) waitForCondition(ctx context.Context, t *v1alpha1.Tenant, kind, what string) error {
 	return h.wait(ctx, what, func() error {
 		if err := h.Get(ctx, client.ObjectKeyFromObject(t), t); err != nil {

@@ -79,7 +79,8 @@ func (c *Cluster) installConnectors(ctx context.Context, image string) error {
 	return nil
 }
 
-// removeConnectors deletes the tunnel's state last, when the agent can no longer write it again.
+// removeConnectors uninstalls the tunnel from a tenant cluster: the connectors, the tunnel's permissions, and then
+// the keys and aliases. Those come last, when the agent can no longer write them again.
 func (h *Hub) removeConnectors(ctx context.Context, cluster *Cluster) error {
 	roles, err := rbac.Tunnel()
 	if err != nil {
@@ -144,7 +145,8 @@ func (h *Hub) FinishJoin(ctx context.Context, cluster *Cluster, o JoinOptions, j
 	return h.WaitForAgent(ctx, cluster, o.Name)
 }
 
-// checkRoutedPath returns an error if the proxies cannot reach the targets of a LoadBalancer or Route.
+// checkRoutedPath returns an error if a LoadBalancer or Route in the namespace has no reachable targets. FinishJoin
+// checks this before it removes the connectors of a Tenant that is giving up its tunnel.
 func (h *Hub) checkRoutedPath(ctx context.Context, namespace string) error {
 	check := func(o client.Object, conditions []metav1.Condition) error {
 		for _, c := range conditions {
@@ -193,7 +195,8 @@ func (h *Hub) removeOrphans(ctx context.Context, tenant string, force bool) erro
 	return nil
 }
 
-// waitForTunnel withholds advice at first, because every new tunnel begins as one that is down.
+// waitForTunnel waits until a joined cluster's tunnel is connected. At first it reports only "it is connecting"
+// instead of troubleshooting advice, because every new tunnel starts out down.
 func (h *Hub) waitForTunnel(ctx context.Context, cluster *Cluster, tenant string) error {
 	started, grace := time.Now(), usualConnectTime
 	if deadline, ok := ctx.Deadline(); ok {
@@ -252,7 +255,8 @@ func (h *Hub) checkTunnel(ctx context.Context, cluster *Cluster, tenant string) 
 	return nil
 }
 
-// suggestTunnel is only advice, so it ignores errors.
+// suggestTunnel prints a hint after a join without a tunnel if the cluster may need one: another Tenant has the same
+// target CIDR, or none of its load balancers is known to reach its targets. It is only advice, so it ignores errors.
 func (h *Hub) suggestTunnel(ctx context.Context, name string) {
 	tenants := &v1alpha1.TenantList{}
 	t, _ := h.tenant(ctx, name)

@@ -30,6 +30,8 @@ var (
 )
 
 // ConnectUntrusted connects to an API server whose responses must not exhaust the manager's memory.
+// Automatic joins use it, because the joining cluster controls that server. It limits the size of responses, and
+// avoids full API discovery.
 func ConnectUntrusted(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
 	cfg = rest.CopyConfig(cfg)
 	cfg.Timeout = requestTimeout
@@ -55,6 +57,8 @@ type singleKindMapper struct {
 	resources discovery.ServerResourcesInterface
 }
 
+// RESTMapping finds a kind's resource by reading only the discovery documents of the given versions, so that an
+// untrusted API server cannot make the manager index a huge API.
 func (m singleKindMapper) RESTMapping(groupKind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	for _, version := range versions {
 		kind := groupKind.WithVersion(version)
@@ -84,6 +88,8 @@ func (m singleKindMapper) RESTMapping(groupKind schema.GroupKind, versions ...st
 // responseLimiter checks each response after decompression and before decoding. It does not support watches.
 type responseLimiter struct{ next http.RoundTripper }
 
+// RoundTrip buffers an untrusted API server's response, and rejects it if decoding it could exhaust the manager's
+// memory: it is too large, has too many values, or is in a format whose values are not counted.
 func (l responseLimiter) RoundTrip(request *http.Request) (*http.Response, error) {
 	response, err := l.next.RoundTrip(request)
 	if err != nil {

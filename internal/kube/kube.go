@@ -108,6 +108,8 @@ func NewVersions() *Versions { return &Versions{seen: map[types.UID]observation{
 
 // Of returns the earliest resource version at which o was seen with its current generation, labels
 // and deletion state. It returns 0 if the resource version cannot be parsed.
+// A proxy that has acknowledged this version has the current spec, so the manager need not wait for it to
+// acknowledge later status updates.
 func (v *Versions) Of(o client.Object) proxystate.Version {
 	version, err := proxystate.ParseVersion(o.GetResourceVersion())
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 // AnnotationOwnedKeys lists the keys of the labels and annotations that were copied from a class or a pool.
 const AnnotationOwnedKeys = "fairlead.dev/class-keys"
 
-// SetOwnedMetadata replaces the labels and annotations from its previous call, and keeps those that
-// others have added. Afterwards, neither map of o is nil.
+// SetOwnedMetadata copies the labels and annotations that a class or pool specifies to a generated object. It
+// records their keys in an annotation, so that a later call can remove those that are no longer wanted, and keep
+// those that others have added. Afterward, neither map of o is nil.
 func SetOwnedMetadata(o *metav1.ObjectMeta, labels, annotations map[string]string) {
 	if o.Labels == nil {
 		o.Labels = map[string]string{}

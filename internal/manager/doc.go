@@ -11,4 +11,6 @@
 //
 // Standby replicas maintain the state too. Reconcilers run only in the leader and start after the
 // state has synced, so they never allocate or release an address based on partial data.
+//
+// Start reading at [Setup]. state.go connects the shared state to the informers and the controllers.
 package manager

@@ -157,7 +157,8 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	})
 }
 
-// backends registers one backend for each translate.BackendType.
+// backends returns one backend for each translate.BackendType. The proxy backend must come first, because
+// the first backend of a Registry is the default.
 func (s *state) backends() backend.Registry {
 	m := s.mgr
 	proxies := proxy.New(proxy.Options{

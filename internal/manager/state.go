@@ -55,6 +55,8 @@ type state struct {
 	groups        *targetgroup.Reconciler
 }
 
+// newState creates the shared state, and the controllers that must be notified when it changes. They refer
+// to each other through callbacks, so some callbacks use fields of s that are set further down.
 func newState(m *setup.Manager, o Options) *state {
 	s := &state{Options: o, mgr: m, versions: kube.NewVersions(), loadBalancers: &kube.Queue{}}
 	enqueue := func(ref ipam.Ref) { s.loadBalancers.Add(ref.Namespace, ref.Name) }
@@ -221,7 +223,7 @@ func (s *state) addressesApplied(proxyPool string, addresses proxystate.Version)
 	return !slices.ContainsFunc(s.tracker.Pool(proxyPool), func(p *proxystate.Proxy) bool { return lacksAddresses(p, addresses) })
 }
 
-// unreachableProxies returns the unreachable proxies because of which addressesApplied is false.
+// unreachableProxies returns the unreachable proxies that cause addressesApplied to return false.
 func (s *state) unreachableProxies(proxyPool string, addresses proxystate.Version) (names []string) {
 	for _, p := range s.tracker.Pool(proxyPool) {
 		if !p.Live && lacksAddresses(p, addresses) {
@@ -254,6 +256,8 @@ func (s *state) poolsOf(proxyPool string) (pools []string) {
 	return pools
 }
 
+// usageChanged is called by the allocator. It notifies the controllers that depend on the usage of the
+// given AddressPools and namespaces.
 func (s *state) usageChanged(pools, namespaces []string) {
 	for _, p := range pools {
 		s.pools.Changed(p)

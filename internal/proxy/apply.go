@@ -110,7 +110,8 @@ func logRejections(log *slog.Logger, rejected []lb.Problem) {
 	}
 }
 
-// onApplyFailed schedules a retry of base, and reports err.
+// onApplyFailed schedules a retry of base, and publishes err with the last applied state. If nothing has been
+// applied yet, there is no state to publish, and the error is only logged.
 func (l *loop) onApplyFailed(base *lb.Config, err error) {
 	l.layer4.retryFailed(base, err)
 	if l.state == nil {

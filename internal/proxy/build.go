@@ -58,7 +58,8 @@ func (b *configBuilder) leaveCheckpoint(objects iter.Seq[watch.Change]) {
 	}
 }
 
-// record applies a change of one of the hub's objects.
+// record passes a change of one of the hub's objects to the Builder. The next call to fromHub rebuilds the
+// Config.
 func (b *configBuilder) record(c watch.Change) {
 	b.hubConfig = nil
 	if b.checkpoint != nil {
@@ -85,7 +86,8 @@ func (b *configBuilder) fromHub() *lb.Config {
 	return b.hubConfig
 }
 
-// build builds a Config with the current addresses of the targets' DNS names.
+// build returns the Config of builder, with the current addresses of the targets' DNS names. It builds twice:
+// first to learn which names the resolver must look up, and then with the addresses that are known so far.
 func (b *configBuilder) build(builder Builder) *lb.Config {
 	config := builder.Config()
 	if b.resolver == nil {

@@ -46,7 +46,7 @@ func (p *pendingChanges) setVersions(versions watch.Versions, widened bool) {
 	p.widened = p.widened || widened
 }
 
-// describe adds the changes and their versions to an Update.
+// describe adds the changes and their versions to an Update, which the reporter then saves and acknowledges.
 func (p *pendingChanges) describe(update *report.Update) {
 	update.State.Versions = p.versions
 	update.Changes = slices.Collect(maps.Values(p.latest))

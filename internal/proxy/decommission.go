@@ -99,6 +99,8 @@ func (p *Proxy) acceptRequest(ctx context.Context, conn *control.Conn) (*decommi
 	return &decommissionRequest{conn: conn, message: message}, nil
 }
 
+// validateDecommission returns why a decommission request must be rejected, or nil. Unless the request is
+// forced, no external load balancer may still use the proxy, and the hub must pass Departure.Check.
 func (p *Proxy) validateDecommission(ctx context.Context, m control.Message) error {
 	switch {
 	case m.Step != control.StepDecommission:
@@ -156,8 +158,9 @@ func (p *Proxy) decommission(ctx context.Context, request *decommissionRequest, 
 	}
 }
 
-// waitForHTTPStop waits up to httpStallTimeout for checkHTTPStopped to succeed, however short the
-// drain timeout is.
+// waitForHTTPStop waits until the HTTP data plane confirms that it has stopped serving. Envoy outlives this
+// process, and would otherwise keep its listeners. The wait lasts up to httpStallTimeout, even if the drain
+// timeout is shorter.
 func (l *loop) waitForHTTPStop(ctx context.Context) error {
 	if !l.http.dataplane.OutlivesProxy() {
 		return nil

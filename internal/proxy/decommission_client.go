@@ -122,6 +122,8 @@ func (o *DecommissionOptions) request(ctx context.Context, c *control.Conn) erro
 	}
 }
 
+// decommissionStopped decommissions a proxy whose process is not running. It does what that process would do:
+// it drains and removes the rules on this host, deletes the checkpoint, and sets the final phase in the hub.
 func (o *DecommissionOptions) decommissionStopped(ctx context.Context) error {
 	g := o.readCheckpoint()
 	w := report.Departure{Hub: o.Hub, Name: o.Name, RetryUntil: o.RetryUntil, Logger: o.Logger}

@@ -4,6 +4,8 @@
 //	                                          ▲                                   ─▶ ProxyReports
 //	                          health checks, DNS, data plane                      ─▶ Proxy status, Lease
 //
+// Start reading at Proxy.Run in run.go, and then loop.reconcile in loop.go.
+//
 // The loop is one goroutine. Each reconcile takes all pending changes, builds one configuration and
 // applies it. The reporter is another goroutine, so a slow hub never delays an Apply.
 //

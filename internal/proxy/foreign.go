@@ -30,9 +30,11 @@ func newAllocationTracker(announcer allocationListener) *allocationTracker {
 	return &allocationTracker{announcer: announcer, ports: map[netip.Addr][]ipam.Port{}}
 }
 
-// record tells the announcer when an IP address gets its first Address object, or loses its last. It
-// reports a new address only if knowsEarlierAddresses is true, which means that the tracker already has
-// all addresses that the previous process may have served.
+// record tells the announcer when an IP address gets its first Address object, or loses its last.
+// The announcer treats a new address as never served, and gives it up as foreign if another host
+// answers for it. That must not happen to an address in use, because anyone on the subnet can forge a
+// conflict. record therefore reports a new address only if knowsEarlierAddresses is true, which means
+// that the tracker already has all addresses that the proxy may have served before it restarted.
 func (a *allocationTracker) record(c watch.Change, knowsEarlierAddresses bool) {
 	if a.announcer == nil || c.Resource != watch.Addresses {
 		return
@@ -59,13 +61,16 @@ func (a *allocationTracker) record(c watch.Change, knowsEarlierAddresses bool) {
 	}
 }
 
-// withoutAddresses returns c without the frontends on the given addresses, or c itself if there are none.
-// Their rules would intercept the traffic from this host and its Pods to the hosts that have those addresses.
+// withoutAddresses returns c without the frontends on the given addresses, or c itself if addresses is empty.
+// The loop uses it for foreign addresses, which Fairlead has allocated although another host already answers
+// for them. Rules for such an address would intercept the traffic from this host and its Pods to that other
+// host.
 func withoutAddresses(c *lb.Config, addresses sets.Set[netip.Addr]) *lb.Config {
 	if len(addresses) == 0 {
 		return c
 	}
-	// A probe for direct forwarding has to finish, because the manager takes silence for success.
+	// Keep the frontends that only test direct forwarding. If the test did not run, the proxy would report no
+	// problem, and the manager would conclude that it passed.
 	isWithheld := func(f *lb.Frontend) bool { return addresses.Has(f.ID.Address) && f.Forwarding != lb.ForwardProbeDirect }
 
 	out := *c

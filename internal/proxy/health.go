@@ -128,6 +128,8 @@ func (h *healthTracker) updateProbes(applied *lb.Config) {
 	h.metrics.probes(distinct)
 }
 
+// prunePresumed forgets the presumed health of the probes that no tenant needs any more. They would never get
+// a result to replace it.
 func (h *healthTracker) prunePresumed(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
 	for check, entries := range h.presumed {
 		for a := range entries {
@@ -198,7 +200,9 @@ func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 	return h, missing
 }
 
-// hint passes the ready targets of each changed LoadBalancer to the health checker.
+// hint tells the health checker which targets are about to pass or fail, according to the ready-targets
+// annotation of each changed LoadBalancer. The annotation can show a change before the next scheduled check
+// would.
 func (h *healthTracker) hint(applied *lb.Config, changes map[changeKey]watch.Change) {
 	for _, c := range changes {
 		t := applied.Tenants[lb.TenantID(c.Key.Namespace)]
@@ -232,7 +236,9 @@ func (h *healthTracker) hint(applied *lb.Config, changes map[changeKey]watch.Cha
 	}
 }
 
-// invalidateFallbacks is needed because a change of the ready targets leaves the Config as it is.
+// invalidateFallbacks makes updateFallbacks recompute a tenant's fallbacks after one of its LoadBalancers has
+// changed. The fallbacks depend on the LoadBalancer's ready targets, which can change while the Config stays
+// the same.
 func (h *healthTracker) invalidateFallbacks(c watch.Change) {
 	id := lb.TenantID(c.Key.Namespace)
 	if c.Resource == watch.LoadBalancers && h.fallbackSources[id] != nil {

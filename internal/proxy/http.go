@@ -105,6 +105,8 @@ func (u *httpUpdater) finish(result httpResult) {
 // due returns when to call checkDeadlines.
 func (u *httpUpdater) due() time.Time { return wake.Earlier(u.stallAt, u.retry.at) }
 
+// checkDeadlines marks the running update as stalled after httpStallTimeout, and requests a retry if one is
+// due.
 func (u *httpUpdater) checkDeadlines() {
 	if wake.Due(u.stallAt) {
 		u.stallAt = time.Time{}
@@ -170,6 +172,8 @@ func (l *loop) httpDue() time.Time {
 	return l.http.due()
 }
 
+// onHTTPDeadline runs when an HTTP update stalls, a retry is due, or a grace period ends. It publishes the
+// current state, which also releases the held Updates whose grace period is over.
 func (l *loop) onHTTPDeadline(ctx context.Context) {
 	l.http.checkDeadlines()
 	l.publish(report.Update{State: l.state}, lb.Changes{})

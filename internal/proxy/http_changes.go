@@ -68,7 +68,9 @@ func (c *httpChanges) inGracePeriod() bool { return !c.settled() && !wake.Due(c.
 // overdue reports whether changes are unconfirmed, and reports no longer wait for them.
 func (c *httpChanges) overdue() bool { return !c.settled() && wake.Due(c.graceEnd) }
 
-// record adds the changes of a request. before is nil for the first one.
+// record notes the HTTP ports and targets that a request changes, and makes reports wait for the request if
+// the manager may be waiting for it. Changes that only add targets or alter their health cause no wait.
+// before and next are the Configs around the request; before is nil for the first one.
 func (c *httpChanges) record(request int, before, next *lb.Config, changes lb.Changes) {
 	for _, change := range changes.HTTPFrontends {
 		port := c.ports[change.ID]
@@ -94,6 +96,8 @@ func (c *httpChanges) record(request int, before, next *lb.Config, changes lb.Ch
 	}
 }
 
+// await makes reports wait for a request. It does not extend a grace period that is already running, so a
+// stream of changes cannot delay reports forever.
 func (c *httpChanges) await(request int, grace time.Duration) {
 	end := time.Now().Add(grace)
 	c.awaited = request
@@ -108,7 +112,8 @@ func (c *httpChanges) await(request int, grace time.Duration) {
 // updateStarted records that the running update includes all changes so far.
 func (c *httpChanges) updateStarted() { c.nextGraceEnd = time.Time{} }
 
-// confirm forgets the changes up to request, with which the data plane has applied state.
+// confirm records that the data plane has applied all requests up to request, and forgets their changes.
+// state is the State whose Config it applied.
 func (c *httpChanges) confirm(request int, state *report.State) {
 	c.confirmed = request
 	c.graceEnd = c.nextGraceEnd
@@ -117,7 +122,7 @@ func (c *httpChanges) confirm(request int, state *report.State) {
 	c.confirmRoutes(state)
 }
 
-// confirmRoutes records that the Routes of state are applied.
+// confirmRoutes records that the Routes of state are applied, unless newer ones already are.
 func (c *httpChanges) confirmRoutes(state *report.State) {
 	version := state.Versions[watch.Routes]
 	sameHub := state.Generation == c.routesGeneration
@@ -130,8 +135,8 @@ func (c *httpChanges) confirmRoutes(state *report.State) {
 // neverServed reports whether the data plane has yet to confirm that it opened a port.
 func (c *httpChanges) neverServed(id lb.FrontendID) bool { return c.ports[id].addedBy > c.confirmed }
 
-// observation counts one connection for each unconfirmed removal, so that no drain or release
-// appears complete.
+// observation counts one open connection for each port and target whose removal the HTTP data plane has not
+// confirmed. Otherwise the manager could consider it drained while it still gets requests.
 func (c *httpChanges) observation() dataplane.Observation {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for id, port := range c.ports {
@@ -148,7 +153,13 @@ func (c *httpChanges) observation() dataplane.Observation {
 	return o
 }
 
-// addExceptions edits the latest State, so that reporting it acknowledges no unconfirmed change.
+// addExceptions edits s when the grace period has ended and the HTTP data plane has still not confirmed its
+// changes. The proxy can then report its layer 4 progress without claiming that those changes are applied:
+//
+//   - The resource version of Routes stays at the last confirmed one.
+//   - New and changed HTTP ports are reported as pending.
+//   - Removed ports and targets appear to have an open connection.
+//   - A fenced proxy reports an HTTP error, because it may still serve requests.
 func (c *httpChanges) addExceptions(s *report.State) {
 	switch {
 	case s.Generation != c.routesGeneration:

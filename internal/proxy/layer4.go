@@ -122,7 +122,8 @@ func (u *layer4Updater) retryFailed(base *lb.Config, err error) {
 	u.log.Error("failed to apply configuration", "err", err, "failures", u.failures)
 }
 
-// retryRejected schedules the next attempt to open the rejected ports.
+// retryRejected schedules the next attempt to open the rejected ports. The backoff restarts if the problems
+// differ from the previous ones, and grows only after a scheduled retry, not after an unrelated update.
 func (u *layer4Updater) retryRejected(previous, rejected []lb.Problem) {
 	switch {
 	case len(rejected) == 0:
@@ -135,7 +136,8 @@ func (u *layer4Updater) retryRejected(previous, rejected []lb.Problem) {
 	}
 }
 
-// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout.
+// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout. Decommissioning calls
+// it before it removes the frontends, so that their connections end within the requested time.
 func (u *layer4Updater) capDrainTimeouts(ctx context.Context, timeout time.Duration) {
 	if u.applied == nil {
 		return

@@ -130,6 +130,8 @@ func (l *loop) onAddressesChanged() {
 	l.configs.refresh()
 }
 
+// start lets the data plane inspect what a previous process left on the host, starts the wait for the initial
+// sync with the hub, and triggers the first reconcile.
 func (l *loop) start(ctx context.Context) error {
 	drift, err := l.o.Dataplane.Recover(ctx, l.configs.checkpointConfig)
 	if err != nil {
@@ -256,8 +258,9 @@ func (l *loop) reconcile(ctx context.Context) {
 	}
 }
 
-// newUpdate returns the Update for the pending changes. The data plane's results in its State are
-// still those of the previous one.
+// newUpdate starts the Update that tells the reporter about this reconcile. It copies the data plane's
+// results, such as rejected ports, from the previous State; apply and commit replace those that change. The
+// Update is urgent if it is the first, or if the proxy's mode has changed, for example because it was fenced.
 func (l *loop) newUpdate(self watch.SelfState) report.Update {
 	state := &report.State{
 		FromHub:         l.source == sourceHub,
@@ -303,7 +306,8 @@ func modeChanged(a, b *report.State) bool {
 		a.Epoch != b.Epoch
 }
 
-// commit completes the State of update, makes it the current one and publishes it.
+// commit ends a successful reconcile. It adds the applied Config and the open connections to update.State,
+// makes that the current state, publishes it, and starts an HTTP update if one was requested.
 func (l *loop) commit(ctx context.Context, update report.Update, changes lb.Changes) {
 	state := update.State
 	state.Config = l.layer4.applied
@@ -333,8 +337,10 @@ func (l *loop) observeHTTP() dataplane.Observation {
 	return l.http.dataplane.Observe().Add(l.unconfirmed.observation())
 }
 
-// processInbox updates the object store and the configuration builder with the pending watch
-// events.
+// processInbox takes the pending watch events and passes them through the recovery.Store, which holds changes
+// back if the hub was restored or replaced. The resulting changes go to the configuration builder and to
+// l.pending. Once all kinds are listed and the proxy has registered, it switches the loop from the checkpoint
+// to the hub.
 func (l *loop) processInbox(self watch.SelfState) {
 	d := l.inbox.Take()
 	l.fence.unverified = !d.Verified
@@ -385,8 +391,9 @@ func (l *loop) knowsEarlierAddresses() bool {
 	return checkpointLoaded || l.source == sourceHub
 }
 
-// desiredConfig returns the Config to apply, without health results, or nil if none is available
-// yet.
+// desiredConfig returns the Config to apply, without health results. It is empty while the proxy is fenced,
+// comes from the checkpoint until the initial sync has completed, and from the hub after that. It is nil if
+// no Config is available yet.
 func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 	switch {
 	case self.Fence != nil: // spec.fenced stops all traffic, even before the initial sync.

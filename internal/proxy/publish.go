@@ -33,7 +33,9 @@ func (l *loop) flush() {
 	l.reporter.Flush()
 }
 
-// merge combines Updates into one that also describes the HTTP data plane and the announcer.
+// merge combines the Updates whose wait has ended into one for the reporter, and adds the results of the HTTP
+// data plane and the announcer. If their HTTP changes are still unconfirmed, it lists those as exceptions.
+// due must not be empty.
 func (l *loop) merge(due []heldUpdate) report.Update {
 	var merged report.Update
 	for _, held := range due {

@@ -12,8 +12,9 @@ import (
 
 const repairPollInterval = time.Second
 
-// watchRepairs publishes failed repairs. It keeps the first error until all repairs succeed,
-// so that changing messages cause no further status updates.
+// watchRepairs polls the components that restore the proxy's rules and addresses on the host, and makes the
+// proxy not ready while one of them fails. It keeps the first error until all repairs succeed, so that
+// changing messages cause no further status updates.
 func (l *loop) watchRepairs(ctx context.Context) {
 	wasFailing := false
 	for backoff.Sleep(ctx, repairPollInterval) {
@@ -29,6 +30,7 @@ func (l *loop) watchRepairs(ctx context.Context) {
 	}
 }
 
+// setRepairError records why a repair fails, or nil, and publishes it if the loop has a state to publish.
 func (l *loop) setRepairError(err error) {
 	l.repairErr = err
 	if l.state == nil {

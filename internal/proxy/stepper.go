@@ -11,9 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
-// Stepper runs a proxy without goroutines, so that the caller decides the order in which its
-// components advance. The caller also delivers watch events to Inbox and Self.
-// Options.Source, Probe and Names are not supported.
+// Stepper runs a proxy without goroutines, so that a simulation can decide the order in which its components
+// advance. The caller also delivers watch events to Inbox and Self. Options.Source and Names are not
+// supported.
 type Stepper struct {
 	Inbox    *watch.Inbox
 	Self     *watch.Self

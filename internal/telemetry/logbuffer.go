@@ -32,6 +32,8 @@ func (e LogEntry) Sanitized() LogEntry {
 	return e
 }
 
+// printable makes text from a client safe to show on a terminal. It percent-encodes every byte that is not printable
+// ASCII, and truncates the result at about limit bytes.
 func printable(text string, limit int) string {
 	var out strings.Builder
 	for i := range len(text) {

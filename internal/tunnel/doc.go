@@ -4,4 +4,8 @@
 //	                        alias           (the connector dials out)
 //
 // Package tunneladdr explains aliases, blocks and lanes.
+//
+// The tunnel lets proxies reach a tenant to which they have no route, such as one behind NAT. Start with
+// ServerConfig and ConnectorConfig. Then read package server for the proxy's end, and package connector for the
+// tenant's.
 package tunnel

@@ -1,5 +1,8 @@
 // Package address reserves, discovers and releases the static addresses of a cluster's API. It
 // makes the decisions, and a Cloud makes the API calls.
+//
+// A new cluster needs these addresses for its DNS records and Services before its load balancers exist. Start at
+// Manager.Reserve.
 package address
 
 import (
@@ -37,7 +40,8 @@ func (s Slot) ResourceName(infraID string) string {
 	return fmt.Sprintf("%s-rsvd-%s-%s", infraID, s.Scope, strings.ToLower(string(s.Family)))
 }
 
-// Slots returns the slots that the cluster needs.
+// Slots lists the addresses that the cluster's API needs: a private one for each IP family, and also a public one
+// for each family if the cluster is published externally.
 func Slots(c *cluster.Cluster) []Slot {
 	var out []Slot
 	for _, scope := range []Scope{Public, Private} {
@@ -162,7 +166,8 @@ func (m *Manager) Discover(ctx context.Context, slots []Slot) ([]Address, error)
 	return found, nil
 }
 
-// Reserve creates the absent addresses of the slots. It creates none if any has a problem.
+// Reserve reserves the static addresses that the cloud does not have yet for slots, such as "public IPv4". It keeps
+// existing ones, so it can be repeated after a failure. It creates nothing if any address is unusable.
 func (m *Manager) Reserve(ctx context.Context, slots []Slot) ([]Change, error) {
 	found, err := m.Find(ctx, slots)
 	if err != nil {

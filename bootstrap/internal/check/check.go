@@ -1,4 +1,5 @@
-// Package check finds the problems that keep Services from serving a cluster's API. It is pure.
+// Package check finds the problems that keep Services from serving a cluster's API, for the command
+// "fairlead-bootstrap check". It does no I/O: the caller collects a State and passes it to Run.
 package check
 
 import (
@@ -42,7 +43,9 @@ type Finding struct {
 	Message  string   `json:"message"`
 }
 
-// Run returns the findings. The result is not nil.
+// Run returns the problems that keep the API's load balancers from working. It always checks the addresses and
+// outbound access. For a running cluster, it also checks the Services, the control plane Nodes and the Service
+// controller. The result is not nil, so it encodes as a JSON array.
 func Run(s State) []Finding {
 	out := []Finding{}
 	report := func(severity Severity, object, format string, args ...any) {
@@ -102,6 +105,7 @@ func Run(s State) []Finding {
 	return out
 }
 
+// addressProblem returns why the API's load balancer cannot use a, and the fix, or "" if it can.
 func (s *State) addressProblem(a address.Address) string {
 	switch {
 	case a.Problem != "":

@@ -1,5 +1,7 @@
 // Package cluster describes the cluster that is being installed. All commands share this
 // description, which comes from flags and from an OpenShift install directory.
+//
+// Start at Load.
 package cluster
 
 import (
@@ -151,6 +153,8 @@ func (c *Cluster) setDefaults() {
 	fill(&c.GCP.NetworkProject, c.GCP.Project)
 }
 
+// validate rejects invalid settings before any command acts on them. That includes IP families that the cloud's
+// load balancer or Service controller does not support.
 func (c *Cluster) validate() error {
 	if c.Platform == "" {
 		return errors.New("no cluster is described: set --install-dir for OpenShift, or --platform for kubeadm")

@@ -39,6 +39,8 @@ type platformStatus struct {
 	LoadBalancer                                           struct{ Type string }
 }
 
+// UnmarshalJSON flattens the member that "type" selects. For example, {"type": "AWS", "aws": {"region": "x"}} sets
+// Type and Region.
 func (p *platformStatus) UnmarshalJSON(data []byte) error {
 	type fields platformStatus
 	var members map[string]json.RawMessage
@@ -77,7 +79,8 @@ type installConfig struct {
 	}
 }
 
-// readInstallDir fills the unset fields of c.
+// readInstallDir describes the cluster from the manifests that "openshift-install create manifests" wrote to dir,
+// so that the user need not repeat them in flags. It fills only unset fields of c, so flags take precedence.
 func (c *Cluster) readInstallDir(dir string) error {
 	var infra infrastructure
 	infraFile, err := readManifest(dir, "cluster-infrastructure-02-config.yml", &infra)
@@ -125,6 +128,8 @@ func (c *Cluster) readInstallDir(dir string) error {
 	return nil
 }
 
+// fillCloudSettings copies the region, subnets and other cloud settings from OpenShift's manifests to the fields of
+// c that no flag has set. The Infrastructure object's status takes precedence over the install config.
 func (c *Cluster) fillCloudSettings(status platformStatus, config *installConfig) {
 	aws, azure, gcp := config.Platform.AWS, config.Platform.Azure, config.Platform.GCP
 	fill(&c.Region, status.Region, aws.Region, azure.Region, gcp.Region)
@@ -169,7 +174,8 @@ func (i *installConfig) publish() (Publish, error) {
 	return p, OneOf("publish", p, External, Internal, "Mixed")
 }
 
-// families prefers the Infrastructure object's ipFamily to the machine networks.
+// families returns the cluster's IP families, with the primary one first. It uses ipFamily from OpenShift's
+// Infrastructure object if it knows the value, and otherwise the CIDRs of the machine networks.
 func (i *installConfig) families(ipFamily string) ([]corev1.IPFamily, error) {
 	switch ipFamily {
 	case "IPv4":

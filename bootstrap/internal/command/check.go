@@ -57,6 +57,9 @@ controller. The command prints all findings, and exits with status 1 if any is a
 	})
 }
 
+// readCloud collects the cloud's part of the input for "check": the state of the reserved addresses and, for an
+// internal cluster on Azure, whether its subnet has outbound access. On the generic platform, it uses the addresses
+// that the user passed.
 func (in *invocation) readCloud(ctx context.Context, s *check.State) (err error) {
 	c := in.cluster
 	if c.Platform == cluster.Generic {
@@ -83,6 +86,7 @@ func (in *invocation) readCloud(ctx context.Context, s *check.State) (err error)
 	return nil
 }
 
+// read connects to the running cluster, and lists its Nodes, Pods and Services into s for "check".
 func (c *connection) read(ctx context.Context, s *check.State) error {
 	if err := c.open(); err != nil {
 		return err

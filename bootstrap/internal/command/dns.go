@@ -40,7 +40,9 @@ type record struct {
 	Addresses []string `json:"addresses"`
 }
 
-// plan returns the records of a view. bootstrap is empty in stage 3.
+// plan returns the API's DNS records for one view: the public zone, the private zone, or a single zone for all
+// clients. Internal clients get the private addresses, and also those of the temporary bootstrap host while it
+// serves the API. bootstrap is empty once that host is gone (stage 3).
 func plan(c *cluster.Cluster, view string, public, private, bootstrap []string) []record {
 	internal := slices.Concat(bootstrap, private)
 	api := record{view, c.APIName, public}
@@ -84,7 +86,9 @@ bootstrap host is gone.`,
 	return parent
 }
 
-// bindDNS makes cmd compute the records, pass them to act and print them. With act, it needs a view.
+// bindDNS sets up cmd as a subcommand of "dns". The subcommand computes the records for --stage, passes them to
+// act, which verifies or applies them, and prints them. act is nil for "dns print". Otherwise --view is required,
+// because act works on one zone.
 func (d *dnsCommand) bindDNS(cmd *cobra.Command, act func(context.Context, []record) error) *cobra.Command {
 	f := cmd.Flags()
 	f.IntVar(&d.stage, "stage", 0, "1, 2 or 3")
@@ -115,6 +119,9 @@ func (d *dnsCommand) bindDNS(cmd *cobra.Command, act func(context.Context, []rec
 
 func describe(addresses []string) string { return cmp.Or(strings.Join(addresses, ","), "<none>") }
 
+// records validates the flags, and returns the DNS records that the API needs in each view (public, private or
+// single zone) at the installation's --stage. In stages 1 and 2, the internal names also list the temporary
+// bootstrap host. In stage 3, that host is gone.
 func (d *dnsCommand) records(ctx context.Context, views []string) (out []record, err error) {
 	c := d.cluster
 	if err := cmp.Or(cluster.OneOf("--stage", fmt.Sprint(d.stage), "1", "2", "3"), cluster.OneOf("--view", views[0], publicView, privateView, singleView)); err != nil {
@@ -153,6 +160,8 @@ func (d *dnsCommand) records(ctx context.Context, views []string) (out []record,
 	return out, nil
 }
 
+// newDNSVerify returns the command "dns verify", which confirms that a resolver returns exactly the records of a
+// stage, for example before the user removes the bootstrap host.
 func newDNSVerify(clouds Clouds) *cobra.Command {
 	d := &dnsCommand{invocation: invocation{clouds: clouds}}
 	cmd := &cobra.Command{Use: "verify", Short: "Check that each name resolves to exactly its addresses"}
@@ -247,6 +256,8 @@ A TXT record marks each name. The command changes nothing if a name has records 
 	})
 }
 
+// publisher returns the client for the DNS service that the flags of "dns apply" select. For RFC 2136 and PowerDNS,
+// it also checks that all records are in --zone, and reads --secret-file.
 func (p *publisherFlags) publisher(ctx context.Context, c *cluster.Cluster, zones Zones, records []record) (dns.Publisher, error) {
 	switch {
 	case p.hostedZoneID != "":

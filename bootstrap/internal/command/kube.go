@@ -46,6 +46,8 @@ func (in *invocation) addKubeFlags(cmd *cobra.Command) *connection {
 	return c
 }
 
+// open loads the kubeconfig and creates the client. It also records the server's host and port, which readyz and
+// otherPath need to test individual addresses.
 func (c *connection) open() (err error) {
 	if c.config, err = kubeclient.LoadConfig(c.kubeconfig, c.context, "bootstrap"); err != nil {
 		return fmt.Errorf("%w: set --kubeconfig", err)
@@ -61,8 +63,9 @@ func (c *connection) open() (err error) {
 	return err
 }
 
-// readyz asks /readyz through one address on a new connection. It verifies the certificate for the
-// kubeconfig's server name.
+// readyz tests whether an API server is ready behind one address, such as that of a load balancer. It requests
+// /readyz on a new connection. It verifies the certificate against the kubeconfig's server name, because the
+// certificate may not list the address.
 func (c *connection) readyz(ctx context.Context, host string, port int32) error {
 	config := rest.CopyConfig(c.config)
 	config.ServerName, config.Timeout = cmp.Or(config.ServerName, c.host), dialTimeout

@@ -20,8 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// external returns the public Service's identity, whatever the cluster's publishing mode was at
-// installation, and opens the connection.
+// external prepares "publish" and "unpublish": it connects to the cluster, and returns the description of the API's
+// public Service. It sets the cluster's mode to External, so that this also works for a cluster that was installed
+// without public access.
 func (in *invocation) external(api *connection) (render.Target, error) {
 	if in.cluster.UserManaged {
 		return render.Target{}, errors.New("the load balancers are user-managed: change public access on your own load balancer")
@@ -91,8 +92,9 @@ Service flags as for render. Afterward, update the public DNS record.`,
 	})
 }
 
-// checkPublicAddresses rejects the private address, and a change of the public address, which would
-// cut off its clients.
+// checkPublicAddresses keeps "publish" from breaking existing access to the API. It fails if a requested address
+// belongs to the internal Service, or if the public Service already has another address, whose clients would be cut
+// off.
 func (c *connection) checkPublicAddresses(ctx context.Context, namespace string, addresses []address.Address) error {
 	list, err := c.CoreV1().Services(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -168,7 +170,8 @@ The command first checks that the kubeconfig's server also answers at another ad
 	})
 }
 
-// otherPath returns nil if the kubeconfig's server answers at an address that is not the Service's.
+// otherPath keeps "unpublish" from locking the user out by deleting the public Service s. It returns nil if the
+// kubeconfig's server name also resolves to an address that does not belong to s, and the API is ready there.
 func (c *connection) otherPath(ctx context.Context, s *corev1.Service) error {
 	var public []string
 	for _, host := range ingress(s) {

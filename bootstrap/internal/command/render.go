@@ -47,6 +47,8 @@ func (s *serviceFlags) options() (render.Options, error) {
 	return o, cluster.OneOf("--external-traffic-policy", s.policy, "Local", "Cluster")
 }
 
+// newRender returns the command "render", which writes the manifests of the API's Services for the installer or the
+// user to apply.
 func newRender(clouds Clouds) *cobra.Command {
 	in := &invocation{clouds: clouds}
 	var flags serviceFlags
@@ -86,6 +88,8 @@ credentials and no network. It renders nothing if the load balancers are user-ma
 	return cmd
 }
 
+// printServices outputs the result of "render": one file for each Service if dir is set, and otherwise YAML
+// documents or a JSON List on standard output.
 func (in *invocation) printServices(services []*corev1.Service, dir string) error {
 	items, files := []any{}, map[string][]byte{}
 	var documents [][]byte

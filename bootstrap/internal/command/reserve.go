@@ -15,6 +15,8 @@ type report struct {
 	Addresses []address.Change `json:"addresses"`
 }
 
+// newReserve returns the command "reserve". It runs before the installation, so that the Services and DNS records
+// can refer to the API's addresses before any load balancer exists.
 func newReserve(clouds Clouds) *cobra.Command {
 	in := &invocation{clouds: clouds}
 	cmd := &cobra.Command{
@@ -49,6 +51,7 @@ names are checked and kept. The cluster's subnets must already exist.`,
 	})
 }
 
+// newRelease returns the command "release", which undoes "reserve" after the API's Services are deleted.
 func newRelease(clouds Clouds) *cobra.Command {
 	in := &invocation{clouds: clouds}
 	cmd := &cobra.Command{

@@ -1,5 +1,6 @@
-// Package command implements the command line of fairlead-bootstrap. Results go to standard
-// output, and progress goes to standard error.
+// Package command implements the subcommands of fairlead-bootstrap, which set up the addresses, Services and DNS
+// records for a new cluster's API. Results go to standard output, and progress goes to standard error. Start at
+// NewRoot, and at invocation.bind for the setup that all subcommands share.
 package command
 
 import (
@@ -138,7 +139,8 @@ func (in *invocation) addAddressFlags(cmd *cobra.Command) {
 		`file with the output of "reserve -o json", instead of looking up the addresses`)
 }
 
-// manager authenticates to the cluster's cloud. The platform must not be the generic one.
+// manager authenticates to the cluster's cloud, and returns the address.Manager that looks up, reserves and
+// releases addresses there. The platform must not be the generic one, which has no cloud API.
 func (in *invocation) manager(ctx context.Context) (*address.Manager, error) {
 	c := in.cluster
 	if c.CredentialsFile != "" {
@@ -153,8 +155,9 @@ func (in *invocation) manager(ctx context.Context) (*address.Manager, error) {
 	return &address.Manager{Cloud: cloud, InfraID: c.InfraID, DryRun: in.dryRun, Progress: in.progress}, nil
 }
 
-// addresses returns the addresses of the slots. It calls the cloud only for slots that the flags
-// do not fill.
+// addresses returns the API's addresses for slots, such as "private IPv4". It prefers those that the user passed in
+// flags or a file, and looks up only the others in the cloud. A user who passes all addresses therefore needs no
+// cloud credentials.
 func (in *invocation) addresses(ctx context.Context, slots []address.Slot) ([]address.Address, error) {
 	given, err := in.givenAddresses()
 	if err != nil {
@@ -193,6 +196,9 @@ func (in *invocation) addresses(ctx context.Context, slots []address.Slot) ([]ad
 	return append(out, found...), nil
 }
 
+// givenAddresses parses the addresses that the user passed with --addresses-file, --public-address and
+// --private-address. It rejects a file that was written for another cluster, or that lists an address that is not
+// reserved.
 func (in *invocation) givenAddresses() ([]address.Address, error) {
 	var out []address.Address
 	if in.addressesFile != "" {

@@ -40,6 +40,8 @@ type readiness struct {
 	readyz    bool
 }
 
+// newWait returns the command "wait", which tells an installer when the load balancers serve the API, so that it
+// can stop the temporary control plane on the bootstrap host.
 func newWait(clouds Clouds) *cobra.Command {
 	in := &invocation{clouds: clouds}
 	cmd := &cobra.Command{
@@ -80,7 +82,8 @@ the bootstrap control plane. The bootstrap host's API server must not be an endp
 	})
 }
 
-// wait reports each change until all Services are ready at once, and then prints them.
+// wait polls the API's Services until all of them are ready in the same poll, and then prints them. Meanwhile, it
+// logs each change in a Service's readiness. If ctx ends first, the error says what each Service lacked.
 func (in *invocation) wait(ctx context.Context, api *connection, services []serviceState, want readiness) error {
 	var missing []string
 	for {
@@ -116,7 +119,8 @@ func (in *invocation) wait(ctx context.Context, api *connection, services []serv
 	}
 }
 
-// observe fills in s, and returns what it lacks.
+// observe reads a Service's addresses and its number of ready endpoints into s. It returns why the Service does not
+// meet want yet, such as "is being deleted", or "" if the Service is ready.
 func (in *invocation) observe(ctx context.Context, api *connection, s *serviceState, want readiness) (missing string) {
 	service, err := api.CoreV1().Services(s.Namespace).Get(ctx, s.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

@@ -1,4 +1,6 @@
-// Package render builds the Services that own a cluster's API load balancers. It is pure.
+// Package render builds the Services of type LoadBalancer that put a new cluster's API servers behind its reserved
+// addresses. Each Service controller needs different annotations for that. The package does no I/O. Start at
+// Services.
 package render
 
 import (
@@ -37,7 +39,9 @@ type Target struct {
 	Ports           []corev1.ServicePort
 }
 
-// Targets lists the Services that the cluster needs. It is empty for user-managed load balancers.
+// Targets lists the Services that the cluster needs: an internal one for the API, and a public one if the cluster
+// is published. OpenShift also needs its machine config server, from which new nodes get their configuration, on
+// the private address. The list is empty if the user provides the load balancers.
 func Targets(c *cluster.Cluster) []Target {
 	if c.UserManaged {
 		return nil
@@ -92,7 +96,8 @@ func Services(c *cluster.Cluster, addresses []address.Address, o Options) ([]*co
 	return out, nil
 }
 
-// Service returns the Service for one of the cluster's Targets.
+// Service builds the LoadBalancer Service for one of the cluster's Targets, with the annotations that make the
+// platform's Service controller use the reserved addresses. It fails if addresses lacks one that t needs.
 func Service(c *cluster.Cluster, t Target, addresses []address.Address, o Options) (*corev1.Service, error) {
 	own, err := addressesFor(c, t.Scope, addresses)
 	if err != nil {
@@ -134,7 +139,8 @@ func Service(c *cluster.Cluster, t Target, addresses []address.Address, o Option
 	return s, nil
 }
 
-// addressesFor returns the addresses of one scope in the order of the cluster's families.
+// addressesFor selects the public or the private addresses for a Service, in the order of the cluster's IP
+// families. Each family needs exactly one, except on AWS, where a load balancer has one for each subnet.
 func addressesFor(c *cluster.Cluster, scope address.Scope, all []address.Address) ([]address.Address, error) {
 	var out []address.Address
 	for _, family := range c.Families {
@@ -167,6 +173,8 @@ func join(addresses []address.Address, field func(address.Address) string) strin
 
 func ip(a address.Address) string { return a.IP.String() }
 
+// forAWS annotates s so that it gets a Network Load Balancer on the reserved addresses. The cloud controller
+// manager and the AWS Load Balancer Controller need different annotations.
 func forAWS(s *corev1.Service, c *cluster.Cluster, addresses []address.Address) {
 	set := func(key, value string) { s.Annotations[awsPrefix+key] = value }
 	scope := addresses[0].Scope
@@ -201,6 +209,7 @@ func forAWS(s *corev1.Service, c *cluster.Cluster, addresses []address.Address) 
 	}
 }
 
+// forAzure annotates s so that Azure's cloud controller manager uses the reserved addresses.
 func forAzure(s *corev1.Service, c *cluster.Cluster, addresses []address.Address) {
 	set := func(key, value string) { s.Annotations[azurePrefix+key] = value }
 	for _, a := range addresses {
@@ -225,8 +234,9 @@ func forGCP(s *corev1.Service, c *cluster.Cluster, a address.Address) {
 	}
 }
 
-// forGeneric requests the addresses. sharedWith is the namespace of the other Service that uses
-// them, if there is one.
+// forGeneric annotates s so that Fairlead or MetalLB assigns it the given addresses. On OpenShift, the API and the
+// machine config server have separate Services on the same private address. sharedWith is then the namespace of the
+// other Service, and is otherwise empty.
 func forGeneric(s *corev1.Service, c *cluster.Cluster, addresses []address.Address, sharedWith string) {
 	if c.Controller == cluster.Fairlead {
 		s.Annotations[v1alpha1.AnnotationAddresses] = join(addresses, ip)

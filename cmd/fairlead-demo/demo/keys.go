@@ -65,6 +65,7 @@ func (k *keyHandler) listen(ctx context.Context, in io.Reader) {
 	}
 }
 
+// handle injects or reverts the fault that keyHelp lists for key. For an unknown key, it prints that help.
 func (k *keyHandler) handle(ctx context.Context, key byte) error {
 	tenant, proxy := k.Tenants[0], k.Proxies[1]
 	switch key {
@@ -123,6 +124,8 @@ func (k *keyHandler) toggle(state *bool, err error, message string) error {
 	return err
 }
 
+// replaceHub demonstrates recovery from the loss of the hub. It wipes the hub, reinstalls Fairlead, and waits until
+// the recovery has finished and as many LoadBalancers have an address as before.
 func (k *keyHandler) replaceHub(ctx context.Context) error {
 	epoch, err := k.Epoch(ctx)
 	if err != nil {

@@ -241,8 +241,8 @@ func portProblem(b *clusterv1.LoadBalancer, port int32) string {
 	return ""
 }
 
-// traffic returns the request statistics of a port. The first call starts sending requests to the
-// port.
+// traffic returns the demo table's text for one port: the requests since the last refresh, and the total failures
+// through each proxy. The first call starts sending requests to the port, unless maxStreams ports already get them.
 func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 	l := v.streams[key]
 	if l == nil && len(v.streams) >= maxStreams {

@@ -89,6 +89,7 @@ func (t *tour) balanceLoad(ctx context.Context) (string, error) {
 		errors.Join(t.reachPods(ctx, t.eu, 3), t.reachPods(ctx, t.us, 3))
 }
 
+// scalePods is the tour step that shows that no request fails while a Deployment scales up and down.
 func (t *tour) scalePods(ctx context.Context) (string, error) {
 	result, err := t.underTraffic(ctx, 20, func(ctx context.Context) error {
 		for _, replicas := range []int{6, 3} {
@@ -106,6 +107,8 @@ func (t *tour) scalePods(ctx context.Context) (string, error) {
 	return "scaled from 3 Pods to 6 and back; " + result, err
 }
 
+// drainNode is the tour step that shows that a drained Node can stop without a failed request. It then restores the
+// Node for the later steps.
 func (t *tour) drainNode(ctx context.Context) (string, error) {
 	node := t.eu.Nodes()[2].Name
 	// Open no long-lived connections, because they would keep the drain from completing.
@@ -137,6 +140,7 @@ func (t *tour) serveTCPAndUDP(ctx context.Context) (string, error) {
 	return fmt.Sprintf("Service echo responds at %s on %d/UDP, %d/TCP and %d/TCP", address, echo, echo, admin), err
 }
 
+// shareAddress is the tour step in which Services of two tenants use different ports of one address.
 func (t *tour) shareAddress(ctx context.Context) (string, error) {
 	if err := t.ApplyExample(ctx, t.Hub, "shared-pool.yaml"); err != nil {
 		return "", err
@@ -170,6 +174,8 @@ func (t *tour) serveIngresses(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%s share %s", strings.Join(names, " and "), address), nil
 }
 
+// exhaustPool is the tour step in which two tenants compete for the last address of an AddressPool. The second
+// Service must report PoolExhausted, and get the address once the first is deleted.
 func (t *tour) exhaustPool(ctx context.Context) (string, error) {
 	if err := t.ApplyExample(ctx, t.eu.Cluster, "pool-exhaustion.yaml"); err != nil {
 		return "", err
@@ -191,6 +197,8 @@ func (t *tour) exhaustPool(ctx context.Context) (string, error) {
 		t.verifyServiceAt(ctx, t.us, "scarce", address)
 }
 
+// explainProblem is the tour step that shows how a user finds out why a Service has no address: its condition, its
+// events and "fairlead explain" must all report the missing class.
 func (t *tour) explainProblem(ctx context.Context) (string, error) {
 	const name, reason = "no-such-class", "ClassNotFound"
 	if err := t.ApplyExample(ctx, t.eu.Cluster, "unknown-class.yaml"); err != nil {
@@ -205,6 +213,8 @@ func (t *tour) explainProblem(ctx context.Context) (string, error) {
 	return fmt.Sprintf("`fairlead explain service %s` and the Service's events report %s", name, reason), nil
 }
 
+// stopHub is the tour step that shows that traffic continues without the hub's API server, and that a Service
+// created during the outage gets an address afterward.
 func (t *tour) stopHub(ctx context.Context) (string, error) {
 	result, err := t.underTraffic(ctx, 20, t.Hub.StopAPIServer)
 	if err != nil {
@@ -222,6 +232,8 @@ func (t *tour) stopHub(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%s; a Service created during the outage got %s afterwards", result, address), err
 }
 
+// deleteService is the tour step that shows that all proxies stop serving a deleted Service, and that its address
+// is released.
 func (t *tour) deleteService(ctx context.Context) (string, error) {
 	if err := t.us.API.Delete(ctx, fleet.WebService("web", "")); err != nil {
 		return "", err

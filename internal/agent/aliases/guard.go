@@ -22,8 +22,9 @@ import (
 // guardDelay batches Pod events, and lets a running Table write first.
 const guardDelay = time.Second
 
-// Guard closes the stored aliases of Pods that are gone, until ctx ends. A Table does that too, but runs only
-// while the hub accepts the agent. Guard never opens an alias, so it needs no leader election. It starts pods.
+// Guard disables the stored aliases of deleted Pods until ctx ends, so that the tunnel cannot lead to another Pod
+// that reuses the address. A Table does that too, but runs only while the hub accepts the agent. Guard never creates
+// an alias, so it needs no leader election. It starts the cache pods.
 func Guard(ctx context.Context, pods cache.Cache, live client.Client, log *slog.Logger) error {
 	changed := make(chan struct{}, 1)
 	informer, err := pods.GetInformer(ctx, &v1.Pod{}, cache.BlockUntilSynced(false))
@@ -63,6 +64,7 @@ func Guard(ctx context.Context, pods cache.Cache, live client.Client, log *slog.
 	return pods.Start(ctx)
 }
 
+// closeStale is one pass of Guard: it disables the aliases of deleted Pods in all ConfigMaps of the alias table.
 func closeStale(ctx context.Context, cached client.Reader, live client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
@@ -78,6 +80,8 @@ func closeStale(ctx context.Context, cached client.Reader, live client.Client) e
 	return err
 }
 
+// closeStaleIn disables the aliases in one ConfigMap whose Pod is gone or has lost its address. They become reserved
+// entries, which the connectors do not forward and the agent does not reuse yet.
 func closeStaleIn(ctx context.Context, shard *v1.ConfigMap, cached client.Reader, live client.Client) error {
 	changed := false
 	for index, e := range aliastable.Entries[entry]([]v1.ConfigMap{*shard}) {

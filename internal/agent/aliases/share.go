@@ -62,6 +62,8 @@ type share struct {
 	shardBytes map[string]use
 }
 
+// shareOf adds up how many aliases, ports and ConfigMap bytes namespace uses, and how many all namespaces use.
+// Publish needs both to keep one namespace from filling the table.
 func (t *Table) shareOf(namespace string) *share {
 	s := &share{namespace: namespace, shardBytes: map[string]use{}}
 	for index, e := range t.entries {

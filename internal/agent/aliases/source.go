@@ -55,7 +55,8 @@ func (t *Table) Controllers() []syncer.Controller {
 // Resync implements syncer.Source. The table has no objects in the hub.
 func (*Table) Resync(context.Context, *syncer.Snapshot) (bool, error) { return true, nil }
 
-// Reconcile follows the Tenant's settings, and maintains the table.
+// Reconcile switches the tenant to or from its tunnel when the Tenant's settings change. While the tunnel exists, it
+// also repairs the ConfigMaps of the alias table and releases unused aliases.
 func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
@@ -98,7 +99,9 @@ func (t *Table) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.R
 	return result, nil
 }
 
-// usesTunnel leaves a path that serves clients only once the other one is ready.
+// usesTunnel decides whether sources publish aliases instead of directly reachable targets. To avoid an outage, a
+// tenant that already has traffic switches to the tunnel only once that is connected. It switches back only once the
+// hub has its Nodes, or after leaveTimeout.
 func (t *Table) usesTunnel(tenant *v1alpha1.Tenant, hub hubState, now time.Time) bool {
 	inUse := t.Active() || (!t.isDecided() && len(hub.indexes) > 0)
 	if tenant.Spec.Tunnel {
@@ -111,6 +114,8 @@ func (t *Table) usesTunnel(tenant *v1alpha1.Tenant, hub hubState, now time.Time)
 	return inUse && !hub.hasNodes && now.Sub(t.leavingSince) < leaveTimeout
 }
 
+// setMode records whether the tunnel is in use, and the tenant's block of aliases. A change makes all sources publish
+// their targets again. The first call unblocks the sources that wait in Before.
 func (t *Table) setMode(active bool, block netip.Prefix) {
 	if active != t.Active() || block != t.block {
 		t.block = block
@@ -165,6 +170,8 @@ type hubState struct {
 	hasNodes bool
 }
 
+// readHub finds out from the cached TargetGroups and LoadBalancers which aliases the proxies may still use, and
+// whether they have targets without the tunnel. That decides when an alias can be reused, and when to switch modes.
 func (t *Table) readHub(ctx context.Context) (hubState, error) {
 	hub := hubState{indexes: sets.New[int](), origins: map[string]string{}}
 	groups, balancers := &v1alpha1.TargetGroupList{}, &clusterv1.LoadBalancerList{}

@@ -64,6 +64,7 @@ func (t *Table) read(ctx context.Context) error {
 	return nil
 }
 
+// restore loads the alias table from its ConfigMaps after the agent starts, so that Pods keep their aliases.
 func (t *Table) restore(ctx context.Context, shards []v1.ConfigMap) error {
 	hub, err := t.readHub(ctx)
 	if err != nil {
@@ -126,6 +127,7 @@ func (t *Table) flush(ctx context.Context) error {
 	return nil
 }
 
+// write stores one ConfigMap of the alias table for the connectors, or deletes it if it has no entries left.
 func (t *Table) write(ctx context.Context, name string, data map[string]string) error {
 	ctx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()

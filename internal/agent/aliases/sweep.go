@@ -70,7 +70,8 @@ func (t *Table) reserve(index int, namespace string, now time.Time) {
 	t.touch(index)
 }
 
-// publishedPorts returns the portKeys of each published target.
+// publishedPorts returns the ports that any source currently publishes for each target, as portKeys. sweep drains the
+// other ports of the target's alias.
 func (t *Table) publishedPorts() map[identity]sets.Set[string] {
 	ports := map[identity]sets.Set[string]{}
 	for _, byName := range t.published {
@@ -118,7 +119,8 @@ func (id identity) matches(pod *v1.Pod) bool {
 	})
 }
 
-// drain gives each port that is not published a deadline, and removes it after that.
+// drain closes the ports of an alias that no source publishes any more. Each such port first gets a deadline, so that
+// open connections can finish, and a later call removes it. changed is true if e must be stored again.
 func (e *entry) drain(published sets.Set[string], now time.Time) (changed bool) {
 	draining := map[string]time.Time{}
 	for protocol, numbers := range e.ports() {

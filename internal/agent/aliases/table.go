@@ -1,7 +1,8 @@
-// Package aliases decides when a tenant uses its tunnel, and what the hub can reach through it.
-//
-// Sources publish their targets in a Table, which writes the ConfigMaps that the connectors watch. Only
-// objects of the tenant cluster open a port. Objects in the hub can close one, or keep an alias from being reused.
+// Package aliases decides when a tenant uses its tunnel, and what the hub can reach through it.  Sources publish
+// their targets in a Table, which writes the ConfigMaps that the connectors watch. Only objects of the tenant cluster
+// open a port. Objects in the hub can close one, or keep an alias from being reused. An alias is a unique address
+// that stands for a Pod in the hub, because Pod addresses can overlap between tenants. Start reading at
+// [Table.Publish], which allocates aliases, and [Table.Reconcile], which releases them.
 package aliases
 
 import (
@@ -130,7 +131,9 @@ func NewTable(env *syncer.Env, writer client.Writer, tenantName string, changed 
 	}
 }
 
-// Publish implements syncer.Aliases.
+// Publish implements syncer.Aliases. A source calls it before it writes TargetGroups for a tenant with a tunnel. It
+// stores an alias for each target in the connectors' ConfigMaps, and returns the targets with their aliases as
+// addresses. It omits targets that are not allowed or do not fit, and the problem explains one such refusal.
 func (t *Table) Publish(ctx context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diagnostic.Problem, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -201,6 +204,8 @@ func (t *Table) Withdraw(origin, name string) {
 	}
 }
 
+// identify returns the key of a target's alias: its address, and the Pod of namespace that has the address, if any.
+// The key includes the Pod so that a new Pod with a reused address gets another alias.
 func (t *Table) identify(ctx context.Context, namespace string, target v1alpha1.Target) (identity, error) {
 	id := identity{address: cmp.Or(target.IPs()), owner: owner{Namespace: namespace}}
 	pods, err := podtargets.WithAddress(ctx, t.env.Pods, namespace, id.address.String())

@@ -1,5 +1,6 @@
-// Package connectors keeps the keys and peers of a tenant's connectors in their Secret, and publishes the
-// public keys on the agent's Lease.
+// Package connectors configures the two connector Pods that open a tenant's WireGuard tunnel to the proxies. It keeps
+// their keys and peers in a Secret, rotates the keys, and publishes the public keys on the agent's Lease in the hub.
+// Start reading at Keeper.sync.
 package connectors
 
 import (
@@ -68,7 +69,8 @@ type Keeper struct {
 	publishedAt time.Time
 }
 
-// Run syncs until ctx ends. settings is the cache behind k.Settings.
+// Run keeps the connectors' Secret and published keys up to date until ctx ends. It syncs whenever the Tenant or a
+// class changes, and every syncInterval. settings is the cache behind k.Settings.
 func (k *Keeper) Run(ctx context.Context, settings cache.Informers) error {
 	changed := make(chan struct{}, 1)
 	signal := func(any) { wake.Signal(changed) }
@@ -99,6 +101,8 @@ func (k *Keeper) Run(ctx context.Context, settings cache.Informers) error {
 	}
 }
 
+// sync writes the connectors' private keys and the proxies to connect to into their Secret, and then publishes the
+// public keys in the hub. If the cluster has not enabled the tunnel, sync only withdraws the published keys.
 func (k *Keeper) sync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*apiretry.RequestTimeout)
 	defer cancel()
@@ -139,6 +143,7 @@ func (k *Keeper) sync(ctx context.Context) error {
 	return k.publish(ctx, tenant, state.Connectors())
 }
 
+// newState generates a current and a next WireGuard key for each connector, when their Secret is missing or invalid.
 func newState() (*connectorstate.State, error) {
 	state := &connectorstate.State{}
 	for lane := range state.Keys {
@@ -152,7 +157,8 @@ func newState() (*connectorstate.State, error) {
 	return state, nil
 }
 
-// updatePeers copies the Tenant's block and the proxies of its classes to state.
+// updatePeers tells the connectors where to connect: it copies the Tenant's block of aliases, and the proxies of the
+// classes that the Tenant may use, to state.
 func (k *Keeper) updatePeers(ctx context.Context, state *connectorstate.State, tenant *v1alpha1.Tenant) error {
 	if tenant.Status.Tunnel == nil {
 		if !tenant.Spec.Tunnel { // A restored Tenant lacks its status, while its proxies still serve.
@@ -185,6 +191,8 @@ func (k *Keeper) updatePeers(ctx context.Context, state *connectorstate.State, t
 	return nil
 }
 
+// recordAcceptance marks the connectors' keys that the manager has copied to the Tenant's status. It also tracks how
+// long the status has listed all keys, because rotate must give the proxies time to learn them.
 func (k *Keeper) recordAcceptance(state *connectorstate.State, tenant *v1alpha1.Tenant) {
 	if k.shownSince.IsZero() {
 		k.shownSince = time.Now()
@@ -198,8 +206,9 @@ func (k *Keeper) recordAcceptance(state *connectorstate.State, tenant *v1alpha1.
 	}
 }
 
-// rotate replaces the oldest key if it has expired. The other connector then waits until the hub has shown
-// the result for a while.
+// rotate switches the connector with the oldest WireGuard key to its next key, if the current one has expired. It
+// acts only if the tunnel is connected and the Tenant's status has listed all keys for a while, so the proxies know
+// the next key and the two connectors never switch together.
 func (k *Keeper) rotate(state *connectorstate.State, tenant *v1alpha1.Tenant) error {
 	lifetime := cmp.Or(k.KeyLifetime, DefaultKeyLifetime)
 	propagated := !k.shownSince.IsZero() && time.Since(k.shownSince) >= min(propagationTime, lifetime/tunneladdr.Lanes)
@@ -230,7 +239,8 @@ func (k *Keeper) rotate(state *connectorstate.State, tenant *v1alpha1.Tenant) er
 	return nil
 }
 
-// save uses server-side apply, because RBAC cannot limit a create request to one name.
+// save writes state to the connectors' Secret if it differs from old. It uses server-side apply, because RBAC cannot
+// limit a create request to one name.
 func (k *Keeper) save(ctx context.Context, state *connectorstate.State, old *corev1.Secret) error {
 	data, err := state.Encode()
 	if err != nil || maps.EqualFunc(data, old.Data, bytes.Equal) {
@@ -243,7 +253,8 @@ func (k *Keeper) save(ctx context.Context, state *connectorstate.State, old *cor
 	return k.Cluster.Apply(ctx, secret, fieldOwner, client.ForceOwnership)
 }
 
-// publish writes connectors to the Lease, unless the Tenant shows them or has no tunnel.
+// publish sends the connectors' public keys to the manager through the agent's Lease. It does nothing if the Tenant's
+// status already lists them or has no tunnel, and repeats a write at most once per republishInterval.
 func (k *Keeper) publish(ctx context.Context, tenant *v1alpha1.Tenant, connectors []v1alpha1.TunnelConnector) error {
 	if tenant.Status.Tunnel == nil || slices.Equal(tenant.Status.Tunnel.Connectors, connectors) {
 		k.publishedAt = time.Time{}

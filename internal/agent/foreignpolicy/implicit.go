@@ -34,7 +34,9 @@ const (
 	Applies
 )
 
-// Reach returns the result for a Gateway. controller is that of its class, or "" if that is unknown.
+// Reach reports whether a policy that names no Gateway, such as an Istio policy that selects Pods,
+// applies to g. The preview of a migration uses it to warn of protection that g would lose under
+// Fairlead. controller is the controllerName of g's GatewayClass, or "" if that is unknown.
 func (i *Implicit) Reach(g *gwv1.Gateway, controller string) Reach {
 	if name := selectedGateway(i.podLabels); name != "" && name != g.Name {
 		return DoesNotApply
@@ -51,7 +53,8 @@ func (i *Implicit) Reach(g *gwv1.Gateway, controller string) Reach {
 	return DoesNotApply
 }
 
-// selectsPods assumes that the Pods have the labels of g, and any label such as istio=ingressgateway.
+// selectsPods guesses whether the policy's Pod selector matches the proxy Pods that another implementation runs for
+// g. It assumes that they have the labels of g, and any label that contains "gateway", such as istio=ingressgateway.
 func (i *Implicit) selectsPods(g *gwv1.Gateway) bool {
 	infrastructure := ptr.Deref(g.Spec.Infrastructure, gwv1.GatewayInfrastructure{})
 	for key, value := range i.podLabels {
@@ -85,7 +88,8 @@ func selectedGateway(podLabels object) string {
 	return cmp.Or(as[string](podLabels[gwv1.GroupName+"/gateway-name"]), as[string](podLabels["istio.io/gateway-name"]))
 }
 
-// parseKongPlugin handles a KongPlugin or KongClusterPlugin. They have no spec.
+// parseKongPlugin fills in p for a KongPlugin or KongClusterPlugin. These have no spec, so the plugin's name decides
+// whether it may restrict access.
 func (p *Policy) parseKongPlugin(o *unstructured.Unstructured) {
 	name := as[string](o.Object["plugin"])
 	setting := Setting{Field: "the plugin " + name, Needs: Unknown}

@@ -1,6 +1,6 @@
-// Package foreignpolicy describes the policies, filters and parameters of other Gateway API
-// implementations: what they target, whether they restrict access, and what replaces them. Fairlead applies
-// none of them. The agent warns of them, and the migration check reports them.
+// Package foreignpolicy describes the policies, filters and parameters of other Gateway API implementations: what
+// they target, whether they restrict access, and what replaces them. Fairlead applies none of them. The agent warns
+// of them, and the migration check reports them. Start reading at [Parse]; [Kinds] lists the known kinds.
 package foreignpolicy
 
 import (
@@ -42,7 +42,9 @@ func (t Target) Selects(kind string, o metav1.Object) bool {
 		t.selector.Matches(labels.Set(o.GetLabels()))
 }
 
-// Parse describes an object of any kind.
+// Parse reads a policy, filter or parameters object of another Gateway API implementation, such as a SecurityPolicy
+// of Envoy Gateway. The result says which objects it targets and which protections it gives them, so that callers can
+// warn that Fairlead does not apply those.
 func Parse(o *unstructured.Unstructured) *Policy {
 	groupKind := o.GroupVersionKind().GroupKind()
 	kind, known := Find(groupKind)
@@ -79,6 +81,8 @@ func Parse(o *unstructured.Unstructured) *Policy {
 // TargetFields returns the fields of a spec in which policies name their targets.
 func TargetFields() []string { return []string{"targetRef", "targetRefs", "targetSelectors"} }
 
+// targetReferences returns the entries with which the spec of a foreign policy selects its Gateways or routes. group
+// is the policy's API group. An entry can be nil.
 func targetReferences(group string, spec object) []any {
 	refs := slices.Concat([]any{spec["targetRef"]}, as[[]any](spec["targetRefs"]), as[[]any](spec["targetSelectors"]))
 	if !isIstio(group) {
@@ -97,7 +101,8 @@ func isGatewayKind(kind string) bool {
 	return slices.Contains(kinds, kind)
 }
 
-// parseTarget parses a reference or a selector. In doubt, the result selects too much.
+// parseTarget parses one targetRef or target selector of a foreign policy in namespace. In doubt, the result selects
+// too much, because an extra warning is better than a protection that is lost unnoticed.
 func parseTarget(ref object, namespace string) Target {
 	t := Target{
 		Kind:      as[string](ref["kind"]),
@@ -113,6 +118,7 @@ func parseTarget(ref object, namespace string) Target {
 	return t
 }
 
+// parseSelector returns the label selector in a policy's target. A missing or invalid one selects everything.
 func parseSelector(ref object) labels.Selector {
 	var in metav1.LabelSelector
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(ref, &in); err != nil {

@@ -53,7 +53,8 @@ func needs(protection Protection) classifier {
 	return func(value any) []Setting { return []Setting{{Needs: protection, Ranges: parseRanges(textsIn(value))}} }
 }
 
-// classify returns the settings in a part of a spec. prefix is its path with a final dot, or "".
+// classify looks up each field of a foreign policy in k, to find out whether it restricts access and what replaces it
+// in Fairlead. part is the spec or a nested object, and prefix is its path with a final dot, or "".
 func (k Kind) classify(prefix string, part object) (settings []Setting) {
 	paths := slices.Collect(maps.Keys(k.fields))
 	for _, key := range slices.Sorted(maps.Keys(part)) {
@@ -90,7 +91,8 @@ func merge(settings []Setting) (merged []Setting) {
 	return merged
 }
 
-// classifyAuthorization handles the rules of a SecurityPolicy. Only rules about addresses have an equivalent.
+// classifyAuthorization returns the Fairlead settings that replace spec.authorization of Envoy Gateway's
+// SecurityPolicy. Only rules about client addresses have an equivalent: allowed or denied source ranges.
 func classifyAuthorization(value any) (settings []Setting) {
 	authorization := as[object](value)
 	var allowed, denied []string
@@ -120,7 +122,8 @@ func classifyAuthorization(value any) (settings []Setting) {
 	return settings
 }
 
-// classifyServiceAnnotations handles the annotations for the Service of another implementation's proxies.
+// classifyServiceAnnotations returns what a Gateway needs to replace the annotations that Envoy Gateway puts on the
+// Service of its proxies. Those for an internal address or source ranges restrict access.
 func classifyServiceAnnotations(value any) []Setting {
 	annotations := map[string]string{}
 	for key, text := range as[object](value) {

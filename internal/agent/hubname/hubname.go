@@ -1,5 +1,6 @@
-// Package hubname derives the names of hub objects from the tenant objects that they stand for, and
-// the reverse. Changing a name would make the agent replace the existing objects.
+// Package hubname derives the names of hub objects from the tenant objects that they stand for, and the reverse.
+// Changing a name would make the agent replace the existing objects. All namespaces of a cluster share one namespace
+// in the hub, so the names contain a hash. Start reading at [For].
 package hubname
 
 import (

@@ -15,7 +15,8 @@ type Access map[string]Verdict
 // Denies reports whether the namespace may not use host.
 func (a Access) Denies(host string) bool { return a != nil && !a[host].Allowed }
 
-// filter removes the hosts that belong to other namespaces.
+// filter removes the planned hosts that belong to other namespaces. It also removes the aliases of such a host, such
+// as the names in server-alias, if they would bypass that host's restrictions.
 func (a Access) filter(plans []hostPlan) []hostPlan {
 	var kept []hostPlan
 	for _, plan := range plans {

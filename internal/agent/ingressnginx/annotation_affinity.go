@@ -19,6 +19,7 @@ var (
 	sameSitePattern     = regexp.MustCompile(`^(?i:None|Lax|Strict)$`)
 )
 
+// parseAffinity reads the annotations that keep a client on one Pod. A session cookie wins over upstream-hash-by.
 func (p *parser) parseAffinity() {
 	cookie := p.takeSessionCookie()
 	key := p.take("upstream-hash-by")
@@ -51,6 +52,8 @@ func (p *parser) parseBalancing() {
 	}
 }
 
+// takeSessionCookie returns the cookie that the session-cookie annotations describe. It also runs without cookie
+// affinity, so that they are not reported as unsupported.
 func (p *parser) takeSessionCookie() *v1alpha1.AffinityCookie {
 	// A client always stays on its Pod while that is ready, and then moves to another.
 	p.takeText("affinity-mode", affinityModePattern, "balanced or persistent")

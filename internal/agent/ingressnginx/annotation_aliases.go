@@ -39,7 +39,8 @@ func isRouteHostname(name string) bool {
 	return len(name) <= validation.DNS1123SubdomainMaxLength && len(validation.IsDNS1123Subdomain(strings.TrimPrefix(name, "*."))) == 0
 }
 
-// annotatedHosts returns the hosts that annotations add to those of the rules, without their paths.
+// annotatedHosts returns the extra hostnames that the annotations server-alias and from-to-www-redirect give an
+// Ingress, without their paths.
 func annotatedHosts(ing *networkingv1.Ingress) []hostPlan {
 	aliases, _ := serverAliases(annotationValue(ing, "server-alias")) // parseAliases reports an invalid value.
 	www := annotationIsTrue(ing, "from-to-www-redirect")
@@ -80,8 +81,9 @@ func wwwCounterpart(host string) string {
 	return "www." + host
 }
 
-// planAnnotatedHosts returns the hosts of annotatedHosts and the aliases of the neighbors, with their paths. It omits
-// the generated name.
+// planAnnotatedHosts returns the extra hostnames from server-alias and from-to-www-redirect, with their paths. They
+// include those that other Ingresses add to the same hosts, because ingress-nginx applies them to the whole host. It
+// omits the hostname that Fairlead generates for the Ingress.
 func planAnnotatedHosts(in Input, pathsByHost map[string][]entry) []hostPlan {
 	plans := annotatedHosts(in.Main)
 	for _, host := range RuleHosts(in.Main) {

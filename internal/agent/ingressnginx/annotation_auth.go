@@ -35,6 +35,8 @@ type authSettings struct {
 	Server
 }
 
+// parseAuthentication reads the annotations for passwords and for an external authenticator (auth-url), and satisfy,
+// which says whether a client must pass all checks or only one.
 func (p *parser) parseAuthentication() {
 	p.parseBasicAuth()
 	p.parseExternalAuth()
@@ -60,6 +62,8 @@ func (p *parser) parseAuthentication() {
 	}
 }
 
+// parseBasicAuth reads the annotations for HTTP basic authentication. Incomplete or invalid ones reject the Ingress,
+// which would otherwise be served without a password.
 func (p *parser) parseBasicAuth() {
 	kind := p.take("auth-type")
 	secret := p.take("auth-secret")
@@ -85,6 +89,8 @@ func (p *parser) parseBasicAuth() {
 	}
 }
 
+// parseExternalAuth reads auth-url and its related annotations, with which the proxies ask another server whether to
+// allow each request. An invalid URL rejects the Ingress, which would otherwise be open to everyone.
 func (p *parser) parseExternalAuth() {
 	address := p.take("auth-url")
 	method := p.takeText("auth-method", authMethodPattern, "a method such as GET")
@@ -140,7 +146,8 @@ func (p *parser) authTemplate(name, text string, limit int) v1alpha1.Template {
 	return template
 }
 
-// withReturnURL adds the URL of the request to signIn, unless that already has the parameter.
+// withReturnURL adds the URL of the request to the login page signIn (auth-signin), so that the user returns there
+// after logging in. It does nothing if signIn already has the parameter.
 func withReturnURL(signIn, parameter string) string {
 	_, query, hasQuery := strings.Cut(signIn, "?")
 	if strings.Contains("&"+query, "&"+parameter+"=") {
@@ -154,8 +161,11 @@ func withReturnURL(signIn, parameter string) string {
 	return signIn + separator + parameter + "=$scheme://$http_host$escaped_request_uri"
 }
 
-// BorrowAuthenticator gives a canary the authenticator in the Route of its main Ingress, which may be nil.
-// That Route may be outdated, so its rules count only for the same authHost.
+// BorrowAuthenticator makes a canary use the same authenticator (auth-url) as its main Ingress, whose
+// Route is mainRoute or nil. That Route reaches the authenticator either as a backend, which the
+// canary copies, or through an Ingress that serves the authenticator's host (AuthByRule). The Route
+// may be outdated, so the latter counts only if that host is authHost, the one now in auth-url.
+// If neither applies, the canary is rejected, so that it serves no unauthenticated requests.
 func (p *Prepared) BorrowAuthenticator(mainRoute *v1alpha1.Route, authHost v1alpha1.Template) {
 	p.Borrow(mainRoute, AuthBackend)
 	if p.Has(AuthBackend) {

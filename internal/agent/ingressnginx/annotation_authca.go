@@ -20,7 +20,8 @@ func authCASecret(annotations map[string]string) string {
 	return strings.TrimSpace(annotations[authCAAnnotation])
 }
 
-// parseAuthCA must run after parseAuthentication.
+// parseAuthCA records the Secret whose CA verifies the server in auth-url. It rejects the Ingress if that URL cannot
+// be verified, because it lacks HTTPS or a DNS name. It must run after parseAuthentication.
 func (p *parser) parseAuthCA(secret string) {
 	if secret == "" || p.rule.ExternalAuth == nil {
 		return

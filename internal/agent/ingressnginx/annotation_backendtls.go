@@ -15,6 +15,8 @@ type proxySSL struct {
 	serverName string
 }
 
+// parseBackendTLS reads the proxy-ssl annotations, which configure TLS from the proxies to the backends. It rejects
+// an Ingress that asks for verification but lacks the CA or the name to verify.
 func (p *parser) parseBackendTLS() {
 	secret := p.take("proxy-ssl-secret")
 	name := strings.ToLower(p.take("proxy-ssl-name"))

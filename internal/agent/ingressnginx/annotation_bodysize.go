@@ -19,7 +19,7 @@ func (p *parser) parseBodySize() {
 	}
 }
 
-// sizeInBytes converts text that matches sizePattern.
+// sizeInBytes converts an nginx size such as 8m to bytes. text must match sizePattern.
 func sizeInBytes(text string) int64 {
 	text = strings.ToLower(text)
 	digits := strings.TrimRight(text, "kmg")

@@ -27,6 +27,8 @@ type split struct {
 // IsCanary reports whether ing takes a part of the requests of a main Ingress.
 func IsCanary(ing *networkingv1.Ingress) bool { return annotationIsTrue(ing, "canary") }
 
+// parseCanary reads the annotations with which a canary Ingress takes some requests from the main Ingress of the same
+// host and path: by header, by cookie or by weight. It records them in p.splits.
 func (p *parser) parseCanary() {
 	p.takeBool("canary", false) // Only validate it; see IsCanary.
 	p.parseCanaryBehavior()
@@ -42,6 +44,8 @@ func (p *parser) parseCanary() {
 	}
 }
 
+// parseCanaryHeader selects a canary's requests by a header. Without a value or pattern, the header value "always"
+// selects the canary, and "never" the main Ingress.
 func (p *parser) parseCanaryHeader() {
 	header := p.takeText("canary-by-header", tokenPattern, "a header name")
 	value := p.takeText("canary-by-header-value", headerValuePattern, "up to 1,000 ASCII characters")
@@ -68,6 +72,8 @@ func (p *parser) parseCanaryHeader() {
 	}
 }
 
+// parseCanaryCookie selects a canary's requests by a cookie: "always" selects the canary, and "never" the main
+// Ingress.
 func (p *parser) parseCanaryCookie() {
 	cookie := p.takeText("canary-by-cookie", tokenPattern, "a cookie name")
 	if cookie == "" {
@@ -104,8 +110,9 @@ func cookieEquals(name, value string) []v1alpha1.HeaderMatch {
 	return headerMatches("cookie", `(?:.*; *)?`+regexp.QuoteMeta(name+"="+value)+`(?:;.*)?`)
 }
 
-// canarySettings returns the settings for a canary of main. Only the splits are the canary's own, so
-// that it cannot bypass the restrictions of the main Ingress.
+// canarySettings returns the settings for a canary Ingress, which takes a part of the requests of main. Only the
+// selection of those requests comes from the canary, so that it cannot bypass the restrictions of main. A canary with
+// different restrictions of its own is rejected, because they would not apply.
 func canarySettings(main, canary *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) settings {
 	inherited := parseMain(main.Annotations, class)
 	own := parseInClass(canary.Annotations, class)
@@ -177,7 +184,8 @@ func (p *parser) parseCanaryBehavior() {
 	p.legacyCanary = p.takeText("affinity-canary-behavior", canaryBehaviorPattern, "sticky or legacy") == "legacy"
 }
 
-// makeCanarySticky changes the settings of a canary that has a weight and an affinity cookie.
+// makeCanarySticky keeps a client on the side that the canary's weight first chose for it. The canary gets its own
+// affinity cookie, and requests with either cookie skip the weight. Without a weight and a cookie, it does nothing.
 func (s *settings) makeCanarySticky() {
 	weight := slices.IndexFunc(s.splits, func(sp split) bool { return sp.percent > 0 })
 	if weight < 0 || s.rule.Affinity == nil || s.rule.Affinity.Cookie == nil {

@@ -25,6 +25,8 @@ const clientCAAnnotation = "auth-tls-secret"
 
 var errorPagePattern = regexp.MustCompile(`^https?://[!-#%-~]{1,1000}$`)
 
+// parseClientAuth reads the auth-tls annotations, which make the proxies ask clients for TLS certificates. It rejects
+// the Ingress if they cannot be enforced, for example without a CA.
 func (p *parser) parseClientAuth() {
 	secret := p.take(clientCAAnnotation)
 	verify := p.take("auth-tls-verify-client")
@@ -87,7 +89,8 @@ func (t *translation) withClientAuth(in Input, plan hostPlan, rules []v1alpha1.R
 	return rules
 }
 
-// clientAuthOf returns the auth-tls annotations of ing, with the namespace in the name of the Secret.
+// clientAuthOf returns the client certificate settings (auth-tls) of ing, so that those of two Ingresses on one host
+// can be compared. The name of the Secret includes its namespace.
 func clientAuthOf(ing *networkingv1.Ingress) clientAuthSettings {
 	p := newParser(ing.Annotations, "auth-tls-")
 	if len(p.remaining) == 0 {

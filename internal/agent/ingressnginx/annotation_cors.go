@@ -23,6 +23,8 @@ var (
 	originPattern   = regexp.MustCompile(`^(\*|null|[a-z][a-z0-9+.-]{0,19}://(\*\.)?[\w.-]{1,230}(:\d{1,5})?)$`)
 )
 
+// parseCORS reads enable-cors and the cors annotations, with the defaults of ingress-nginx. An invalid list of
+// origins disables CORS.
 func (p *parser) parseCORS() {
 	// Take all annotations even if CORS is disabled, so that they do not count as unsupported.
 	const nameList = "names separated by commas"

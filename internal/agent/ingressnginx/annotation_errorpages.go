@@ -41,7 +41,9 @@ type PreparedFallback struct {
 	Idle sets.Set[string]
 }
 
-// parseFallback must run after the features that set upstreamHost.
+// parseFallback reads default-backend and custom-http-errors, which let another Service answer if a backend has no
+// endpoints or returns certain statuses. classBackend is the default backend of the class, or nil. It must run after
+// the features that set upstreamHost.
 func (p *parser) parseFallback(classBackend *ingressv1.ServiceReference) {
 	const annotation = "custom-http-errors"
 	p.fallback.service = p.take("default-backend")
@@ -83,7 +85,8 @@ func (f fallback) ruleBytes() int {
 	return errorPagesBytes + len(f.statuses)*len("404,")
 }
 
-// errorPages returns the error pages for the rule of a backend, or nil.
+// errorPages applies custom-http-errors to the rule of a backend. The pages come from the Service in default-backend
+// if that is ready, or else from the default backend of the class. It returns nil if there are none.
 func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceBackend) *v1alpha1.ErrorPages {
 	if t.rejected || backend == nil || len(t.fallback.statuses) == 0 {
 		return nil

@@ -31,6 +31,8 @@ type headerMap struct {
 	foreign bool
 }
 
+// headerMapsOf returns the ConfigMaps with headers that ing names in custom-headers and auth-proxy-set-headers. The
+// latter counts only together with auth-url.
 func headerMapsOf(ing *networkingv1.Ingress) []headerMap {
 	annotations := []string{customHeaders}
 	if annotationValue(ing, "auth-url") != "" {
@@ -95,7 +97,8 @@ func (s *settings) useHeaderMaps(ing *networkingv1.Ingress, configMaps ConfigMap
 	}
 }
 
-// useHeaderMap does nothing if the ConfigMap has not been read.
+// useHeaderMap adds the headers in one ConfigMap to the responses, or to the requests to the authenticator. A missing
+// ConfigMap or an invalid header rejects the Ingress. It does nothing if the ConfigMap has not been read.
 func (s *settings) useHeaderMap(m headerMap, configMaps ConfigMaps) {
 	configMap, read := configMaps[m.key]
 	if !read {

@@ -2,6 +2,7 @@ package ingressnginx
 
 import "fairlead.dev/fairlead/api/fairlead/v1alpha1"
 
+// parseClientLimits reads the limit annotations, which limit the request rate and concurrent requests of each client.
 func (p *parser) parseClientLimits() {
 	valid := intRange{max: 1_000_000}
 	limits := v1alpha1.ClientLimits{

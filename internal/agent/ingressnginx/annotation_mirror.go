@@ -27,6 +27,8 @@ type mirror struct {
 	hostHeader string
 }
 
+// parseMirror reads the mirror annotations, which send a copy of each request to another server. Unsupported values
+// only disable the copies.
 func (p *parser) parseMirror() {
 	target := p.take("mirror-target")
 	hostHeader := p.take("mirror-host")

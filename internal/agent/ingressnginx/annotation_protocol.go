@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
+// parseBackendProtocol reads the annotation that says whether the backends expect HTTP, HTTPS or gRPC.
 func (p *parser) parseBackendProtocol() {
 	text := p.take("backend-protocol")
 	if text == "" {

@@ -9,6 +9,8 @@ const (
 	redirectAlways
 )
 
+// parseHTTPSRedirect decides when plain HTTP is redirected to HTTPS. As in ingress-nginx, hosts with TLS redirect by
+// default, and force-ssl-redirect also covers those without.
 func (p *parser) parseHTTPSRedirect() {
 	enabled := p.takeBool("ssl-redirect", true)
 	forced := p.takeBool("force-ssl-redirect", false)

@@ -30,6 +30,8 @@ func (p *parser) parseResponseRewrites() {
 	p.parseResponseRewrite("proxy-cookie-path", lb.RewriteCookiePath, p.take("proxy-cookie-path"))
 }
 
+// parseResponseRewrite applies an annotation such as proxy-cookie-path, which replaces text in the Location or
+// Set-Cookie header of responses. arguments has nginx syntax, such as "/old /new". An invalid value is a warning.
 func (p *parser) parseResponseRewrite(name string, target lb.RewriteTarget, arguments string) {
 	if arguments == "" {
 		return
@@ -44,7 +46,8 @@ func (p *parser) parseResponseRewrite(name string, target lb.RewriteTarget, argu
 	}
 }
 
-// addResponseRewrite takes the arguments of proxy_redirect, proxy_cookie_path or proxy_cookie_domain.
+// addResponseRewrite adds a replacement of text in the Location or Set-Cookie header of responses. args are those of
+// nginx's proxy_redirect, proxy_cookie_path or proxy_cookie_domain: a text and its replacement, or "off".
 func (s *settings) addResponseRewrite(target lb.RewriteTarget, args []string) error {
 	if slices.Equal(args, []string{"off"}) {
 		return nil

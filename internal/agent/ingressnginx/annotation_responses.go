@@ -17,7 +17,8 @@ var (
 	appRootPattern        = regexp.MustCompile(`^/[!-~]{0,1000}$`)
 )
 
-// parseResponses must run after parseSnippets, whose answers come first.
+// parseResponses reads the annotations that answer with a redirect: temporal-redirect and permanent-redirect for all
+// paths, and app-root for "/". It must run after parseSnippets, because a snippet's response takes precedence.
 func (p *parser) parseResponses() {
 	p.parseFixedRedirect("temporal-redirect", http.StatusFound)
 	p.parseFixedRedirect("permanent-redirect", http.StatusMovedPermanently)
@@ -39,6 +40,8 @@ func (p *parser) parseResponses() {
 	p.appRoot = &r
 }
 
+// parseFixedRedirect reads the annotation name, which redirects all requests of the Ingress to one URL, and name-code
+// for the status. An earlier response for all requests takes precedence.
 func (p *parser) parseFixedRedirect(name string, defaultStatus int) {
 	status := p.takeInt(name+"-code", intRange{min: 300, max: 308, fallback: defaultStatus})
 	target := p.take(name)

@@ -15,7 +15,9 @@ const maxRetries = 10
 
 var retryStatusPattern = regexp.MustCompile(`^http_(403|404|429|500|502|503|504)$`)
 
-// parseRetry keeps the default retries if they suffice, because those work with every data plane.
+// parseRetry reads proxy-next-upstream, which says when to repeat a failed request. It sets a retry policy only to
+// turn retries off, or to add statuses or non-idempotent requests. Otherwise, the default retries suffice, and those
+// work with every data plane.
 func (p *parser) parseRetry() {
 	const annotation = "proxy-next-upstream"
 	conditions := strings.Fields(p.take(annotation))

@@ -13,6 +13,8 @@ var (
 	groupReference = regexp.MustCompile(`\$[1-9]`)
 )
 
+// parseRewrite reads rewrite-target, which replaces the path that the backend gets, as in /v1/$2. As in
+// ingress-nginx, it also turns paths into regular expressions, and a complete URL causes a redirect instead.
 func (p *parser) parseRewrite() {
 	p.rewrite = p.take("rewrite-target")
 	if p.rewrite == "" {

@@ -62,7 +62,8 @@ type snippetParser struct {
 	accessDecided bool
 }
 
-// parseSnippets must run after the authentication annotations.
+// parseSnippets converts the nginx configuration in the snippet annotations to settings, because the Route has no
+// place for raw nginx directives. It must run after the authentication annotations.
 func (p *parser) parseSnippets() {
 	s := &snippetParser{parser: p, authHeaders: map[string]string{}}
 	s.applySnippet("server-snippet", s.serverDirective)
@@ -75,7 +76,9 @@ func (p *parser) parseSnippets() {
 	}
 }
 
-// applySnippet rejects the Ingress unless it can apply every directive, because any might restrict access.
+// applySnippet passes the nginx directives of the snippet annotation name, and of its class's default, to apply. It
+// handles those that only tune nginx itself. If apply fails, the Ingress is rejected, because any directive might
+// restrict access.
 func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 	directives := slices.Concat(s.takeDirectives(name), s.takeDirectives(name+classSnippetSuffix))
 	slices.SortStableFunc(directives, func(a, b directive) int { return cmp.Compare(a.phase(), b.phase()) })
@@ -107,6 +110,8 @@ func (s *snippetParser) applySnippet(name string, apply func(directive) error) {
 	}
 }
 
+// takeDirectives parses the snippet annotation name. A syntax error rejects the Ingress. If a server snippet with
+// such an error seems to deny requests, its hosts are refused too, because the denial covers other Ingresses.
 func (s *snippetParser) takeDirectives(name string) []directive {
 	text := cookieForwardingLua.ReplaceAllString(s.take(name), "")
 	directives, err := parseDirectives(text)
@@ -121,8 +126,9 @@ func (s *snippetParser) takeDirectives(name string) []directive {
 	return nil
 }
 
-// phase orders directives whose position does not matter to nginx. Headers need variables, blocks inherit
-// headers, and answers come before the access checks.
+// phase returns a sort key for the order in which to apply directives, where nginx ignores their position in the
+// snippet. Variables come first because headers use them, then headers because blocks inherit them, then responses
+// and redirects, and finally allow and deny, which nginx evaluates after those.
 func (d directive) phase() int {
 	switch d.name {
 	case "auth_request_set":
@@ -200,6 +206,7 @@ func (s *snippetParser) serverDirective(d directive) error {
 	return err
 }
 
+// applyServerDirective converts one nginx directive of server-snippet, which applies to the whole host.
 func (s *snippetParser) applyServerDirective(d directive) error {
 	if d.hasBlock != d.needsBlock() {
 		return errDirectiveUnsupported
@@ -220,6 +227,7 @@ func (s *snippetParser) applyServerDirective(d directive) error {
 	return s.headerDirective(d)
 }
 
+// pathDirective converts one nginx directive of configuration-snippet, which applies to the paths of this Ingress.
 func (s *snippetParser) pathDirective(d directive) error {
 	if d.hasBlock != d.needsBlock() {
 		return errDirectiveUnsupported
@@ -256,6 +264,7 @@ func (s *snippetParser) pathDirective(d directive) error {
 	return s.headerDirective(d)
 }
 
+// authDirective converts one nginx directive of auth-snippet, which configures the request to the server in auth-url.
 func (s *snippetParser) authDirective(d directive) error {
 	if d.hasBlock || (d.name != "proxy_set_header" && d.name != "auth_request_set") {
 		return errDirectiveUnsupported

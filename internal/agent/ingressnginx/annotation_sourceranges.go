@@ -13,7 +13,8 @@ func (p *parser) parseSourceRanges() {
 	p.parseAllowList("whitelist-source-range")
 }
 
-// parseAllowList rejects the Ingress for any mistake, because ignoring the list would allow everyone.
+// parseAllowList reads an annotation that lists the client CIDRs that may use the Ingress. Any mistake rejects the
+// Ingress, because ignoring the list would allow everyone.
 func (p *parser) parseAllowList(name string) {
 	text := p.take(name)
 	if text == "" {
@@ -44,6 +45,8 @@ func (p *parser) parseAllowList(name string) {
 
 const wantRangeList = "1 to 256 CIDRs such as 192.0.2.0/24"
 
+// parseDenyList reads the client CIDRs that the Ingress refuses. An invalid list rejects the Ingress, because
+// ignoring it would admit those clients.
 func (p *parser) parseDenyList() {
 	const name = "denylist-source-range"
 	text := p.take(name)

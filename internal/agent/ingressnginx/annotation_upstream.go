@@ -16,6 +16,8 @@ const forwardedPrefixHeader = "X-Forwarded-Prefix"
 
 var trailingPortPattern = regexp.MustCompile(`:[1-9]\d{0,4}$`)
 
+// parseUpstreamHeaders reads upstream-vhost and x-forwarded-prefix, which set the headers Host and X-Forwarded-Prefix
+// of the requests to the backends.
 func (p *parser) parseUpstreamHeaders() {
 	if host := p.take("upstream-vhost"); host != "" {
 		if err := p.setUpstreamHost(host); err != nil {
@@ -56,7 +58,8 @@ func (s *settings) setUpstreamHost(text string) error {
 	return nil
 }
 
-// expandUpstreamHost replaces the variables in text. It returns "" if service is nil.
+// expandUpstreamHost returns the Host header for one backend: text, usually from upstream-vhost, with $service_name,
+// $namespace and $service_port filled in. It returns "" if service is nil.
 func expandUpstreamHost(text, namespace string, service *networkingv1.IngressServiceBackend) string {
 	if text == "" || service == nil {
 		return ""

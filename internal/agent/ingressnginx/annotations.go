@@ -149,7 +149,8 @@ func parseMain(annotations map[string]string, class ingressv1.IngressClassParame
 	return s
 }
 
-// parseInClass expects that annotations already has the defaults of class.
+// parseInClass converts all ingress-nginx annotations of an Ingress to settings, and reports the unsupported ones.
+// annotations must already include the defaults of class; see WithDefaults.
 func parseInClass(annotations map[string]string, class ingressv1.IngressClassParametersSpec) settings {
 	p := newParser(annotations, "")
 	p.locked = locksAccess(class)
@@ -192,7 +193,8 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	return p.settings
 }
 
-// reportUnsupported reports the annotations that no feature has taken.
+// reportUnsupported reports the annotations that no feature has taken. One that may restrict access rejects the
+// Ingress, because ignoring it could expose the backends. The others cause at most a warning.
 func (p *parser) reportUnsupported(annotations map[string]string) {
 	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(p.remaining)) {

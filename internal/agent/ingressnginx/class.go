@@ -83,7 +83,9 @@ func InheritsAuthenticator(ing *networkingv1.Ingress) bool {
 	return hasValue(ing.Annotations, inheritedAuthenticator)
 }
 
-// mergeAnnotations returns a new map.
+// mergeAnnotations returns a new map with an Ingress's own annotations and the defaults of its class. Its own values
+// win, with two exceptions. Server and configuration snippets of both apply. The annotations for auth-url come either
+// all from the class or all from the Ingress.
 func mergeAnnotations(own, defaults map[string]string) map[string]string {
 	merged := make(map[string]string, len(own)+len(defaults))
 	maps.Copy(merged, own)
@@ -137,7 +139,9 @@ func configuresExternalAuth(key string) bool {
 	return !isBasic && !strings.HasPrefix(name, "tls-") && lookUpAnnotation("auth-"+name).isKnown()
 }
 
-// setClassHeaders must run after parseAuthentication, and before the features whose headers replace those of the class.
+// setClassHeaders applies spec.headers of the IngressClassParameters to requests and responses, except for request
+// headers that the authenticator sets. It must run after parseAuthentication, and before the features whose headers
+// replace those of the class.
 func (p *parser) setClassHeaders(headers *ingressv1.Headers) error {
 	if headers == nil {
 		return nil

@@ -10,7 +10,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
-// withLastResort adds the rule for the default backend of the class, if requests can reach it.
+// withLastResort adds a rule that sends the host's unmatched requests to the default backend of the IngressClass. It
+// adds none if the class has no such backend, or if a path of the Ingress already matches all requests.
 func (t *translation) withLastResort(in Input, plan hostPlan, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
 	if !in.Prepared.Has(ClassBackend) || in.Canary != nil || t.rejected || solvesChallenges(in.Main) {
 		return rules
@@ -32,8 +33,8 @@ func (t *translation) withLastResort(in Input, plan hostPlan, rules []v1alpha1.R
 	return append(rules, rule)
 }
 
-// UnlistedHosts returns what the class serves for unlisted hosts, or nil. certificate is the copy of its
-// default certificate, or "".
+// UnlistedHosts returns the default backend and certificate of the class for requests whose hostname no Ingress
+// lists, or nil if there is nothing to serve. certificate names the hub's copy of the default certificate, or is "".
 func (in Input) UnlistedHosts(certificate string) *v1alpha1.UnlistedHosts {
 	hasBackend := in.Prepared.Has(ClassBackend)
 	if in.Canary != nil || in.SharedByTenants || certificate == "" && !hasBackend {

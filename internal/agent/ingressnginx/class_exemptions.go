@@ -42,7 +42,9 @@ func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
 	return required == inheritedAuth(ing.Annotations) && slices.ContainsFunc(entries(ing), isExempt)
 }
 
-// hideClassIdentity removes the headers of the class's authenticator, unless the Ingress uses that.
+// hideClassIdentity protects an Ingress that does not use the default authenticator of its class. It removes that
+// authenticator's headers, such as a user name, from requests, because backends may trust them and clients could
+// forge them. If that fails, it rejects the Ingress.
 func (s *settings) hideClassIdentity(class ingressv1.IngressClassParametersSpec) {
 	if s.rejected || s.inherited.authenticator || !hasValue(class.DefaultAnnotations, Prefix+"auth-url") {
 		return
@@ -75,7 +77,9 @@ func identityHeaders(rule v1alpha1.RouteRule) []string {
 	return headers
 }
 
-// exempt applies noAuthPaths, noRedirectPaths and the exemption of HTTP-01 challenges to a rule for e.
+// exempt removes the login or the HTTPS redirect from the rule for e if the class lists the path in noAuthPaths or
+// noRedirectPaths. noAuthPaths removes only the login that the class added. A path for ACME HTTP-01 challenges loses
+// any login, unless it is rewritten or the class locks its authenticator.
 func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v1alpha1.RouteRule, e entry) {
 	if rule.RedirectToHTTPS && t.isListed(e, "noRedirectPaths", class.NoRedirectPaths) {
 		rule.RedirectToHTTPS = false
@@ -127,7 +131,9 @@ func (e entry) staysWithin(prefixes []string) bool {
 	})
 }
 
-// removeAuthentication leaves rule unchanged if clients could then forge the headers of the authenticator.
+// removeAuthentication removes the given kinds of login from the rule of an exempt path, and strips the
+// authenticator's headers from its requests. If it cannot strip them, it leaves rule unchanged, because clients could
+// forge them.
 func removeAuthentication(rule *v1alpha1.RouteRule, kinds authKinds) {
 	exempt := *rule
 	if kinds.passwords {

@@ -19,7 +19,8 @@ func locksAccess(class ingressv1.IngressClassParametersSpec) bool {
 	return class.HasLock(ingressv1.LockAuthenticator) || class.HasLock(ingressv1.LockAllowList)
 }
 
-// enforceLocks must run after all annotations are parsed.
+// enforceLocks rejects an Ingress that weakens a setting which the administrator has locked in spec.locks of the
+// IngressClassParameters, such as the authenticator or the allow list. It must run after all annotations are parsed.
 func (s *settings) enforceLocks(class ingressv1.IngressClassParametersSpec) {
 	if s.rejected || len(class.Locks) == 0 {
 		return
@@ -70,7 +71,9 @@ func (v *classValidator) checkLocks(class ingressv1.IngressClassParametersSpec) 
 	}
 }
 
-// whyNoLockedAuthenticator completes a sentence about the lock, or returns "". defaults is parsed from annotations.
+// whyNoLockedAuthenticator explains why a class cannot lock its default authenticator: it has none, or an Ingress's
+// namespace could influence it. The result completes a sentence about the lock, or is "". defaults is parsed from
+// annotations.
 func whyNoLockedAuthenticator(defaults *settings, annotations map[string]string) string {
 	_, isService := ServiceNamedBy(defaults.auth.Host)
 	switch {

@@ -66,6 +66,8 @@ func (v *classValidator) checkAddresses(class ingressv1.IngressClassParametersSp
 	}
 }
 
+// checkDefaults validates spec.defaultAnnotations of a class: each annotation must be allowed as a default, and must
+// cause no problem on an Ingress.
 func (v *classValidator) checkDefaults(defaults map[string]string) {
 	// Each Ingress can name its own Service for the default custom-http-errors.
 	allowed := map[string]string{Prefix + "default-backend": placeholderBackend}
@@ -82,7 +84,8 @@ func (v *classValidator) checkDefaults(defaults map[string]string) {
 	}
 }
 
-// whyNoDefault completes a sentence about a key of defaults. It returns "" if only the parser can find a problem.
+// whyNoDefault explains why the annotation key cannot be in spec.defaultAnnotations of a class. The result completes
+// a sentence about the key. It is "" if only the parser can find a problem.
 func whyNoDefault(key string, defaults map[string]string) string {
 	value := strings.TrimSpace(defaults[key])
 	name, isNginx := strings.CutPrefix(key, Prefix)

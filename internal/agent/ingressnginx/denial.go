@@ -60,7 +60,8 @@ func (t *translation) dropPath(host string, path *invalidPath) []v1alpha1.RouteR
 	return denial
 }
 
-// dropExcessRules reports that host has too many rules, and returns the replacement for the last ones.
+// dropExcessRules reports that host has more rules than a Route can hold. If the Ingress restricts access, it returns
+// a rule that refuses the host, because other Ingresses could serve the omitted paths unrestricted.
 func (t *translation) dropExcessRules(host string) []v1alpha1.RouteRule {
 	denial := t.denial()
 	if len(denial) == 0 {
@@ -102,8 +103,9 @@ func ReportRefusal(p *feedback.Problems, hosts []string, why string) {
 	p.Add(feedback.ReasonIngressRejected, format, diagnostic.List(names, 3), why)
 }
 
-// limitHosts returns at most maxItems virtual hosts. The hosts that it leaves out get the rules in
-// denial, if any. Those need room too, so fewer of the original hosts remain.
+// limitHosts cuts hosts to the maxItems that a Route can hold. If the Ingress restricts access, the omitted hosts get
+// the refusing rules in denial, so that other Ingresses do not serve their requests. Those need room too, so fewer of
+// the original hosts remain.
 func limitHosts(hosts []v1alpha1.VirtualHost, denial []v1alpha1.RouteRule) []v1alpha1.VirtualHost {
 	if len(hosts) <= maxItems {
 		return hosts

@@ -69,7 +69,8 @@ func (s *settings) differ(id DifferenceID) {
 	}
 }
 
-// ingressDifferences returns the differences that the annotations and paths of the Ingress cause.
+// ingressDifferences returns the ways in which Fairlead deliberately serves this Ingress differently from
+// ingress-nginx, for the report of "migrate check".
 func (t *translation) ingressDifferences(in Input) []DifferenceID {
 	if in.Canary != nil {
 		// The main Ingress reports the differences of the settings that they share.
@@ -104,8 +105,9 @@ func (t *translation) ingressDifferences(in Input) []DifferenceID {
 	return t.differences
 }
 
-// answersOutside reports whether narrowAnswer keeps an answer that starts like the expression e, although e does not
-// match all of its paths. The start of the answer stands for those.
+// answersOutside reports whether a conditional response of a snippet may apply to paths that the regular expression e
+// does not match, which it would not in nginx. That happens because narrowAnswer compares only how both start. As a
+// sample of the response's paths, this tests their literal start.
 func (s *settings) answersOutside(e entry) bool {
 	expression, err := s.pathExpression(e)
 	if err != nil {
@@ -128,7 +130,8 @@ func (s *settings) refusesBeforeBodyEnds() bool {
 	return restricts && (hasPage(http.StatusUnauthorized) || hasPage(http.StatusForbidden))
 }
 
-// HostDifferences returns the differences that follow from the rules of all Ingresses of one host.
+// HostDifferences returns the deliberate differences from ingress-nginx that depend on the combined rules of all
+// Ingresses of one host, for the report of "migrate check".
 func HostDifferences(rules []v1alpha1.RouteRule) []DifferenceID {
 	var found settings
 	var forwarding []v1alpha1.RouteRule

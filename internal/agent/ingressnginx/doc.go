@@ -23,7 +23,7 @@
 // # Adding an annotation
 //
 //  1. Classify it in annotationtable.go, which also generates the reference.
-//  2. Parse it in the annotation_*.go of its feature, and call that from parseAnnotations. Put what all
+//  2. Parse it in the annotation_*.go of its feature, and call that from parseInClass. Put what all
 //     rules share into settings.rule, so that canaries and redirects inherit it.
 //  3. If it names another object, add that to Needs, Prepared and references.go, and read it in a step
 //     of prepare in package ingress.

@@ -88,7 +88,8 @@ func TLSSecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	return keys
 }
 
-// MainIngress returns the first candidate that has a host and path of canary, or nil.
+// MainIngress returns the Ingress from which canary takes a part of the requests: the first candidate that is not a
+// canary and shares a host and path with it. It returns nil if there is none.
 func MainIngress(canary *networkingv1.Ingress, candidates []*networkingv1.Ingress) *networkingv1.Ingress {
 	own := entries(canary)
 	if len(own) > 1 {
@@ -130,7 +131,9 @@ func ServicePorts(ing *networkingv1.Ingress) sets.Set[networkingv1.IngressServic
 	return refs
 }
 
-// WithOtherPaths returns the names of the foreign Ingresses that have a path on host that no served one has.
+// WithOtherPaths returns the names of the foreign Ingresses that have a path on host that no served one has. Foreign
+// Ingresses are those of another IngressClass. Fairlead does not serve their paths, so a host that is split like this
+// deserves a warning.
 func WithOtherPaths(foreign, served []*networkingv1.Ingress, host string) []string {
 	if len(foreign) == 0 {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// reportGrowth reports annotations that the hub accepts one by one, but not together. All paths share the
-// annotations, so it measures only the first rule with a backend.
+// reportGrowth warns if the annotations together add more bytes to a request than the hub allows, although each is
+// valid alone. All paths share the annotations, so it measures only the first rule with a backend.
 func (t *translation) reportGrowth() {
 	for _, host := range t.hosts {
 		for _, rule := range host.Rules {

@@ -102,7 +102,8 @@ func ServesUnlistedHosts(ing *networkingv1.Ingress) bool {
 	return slices.ContainsFunc(entries(ing), func(e entry) bool { return e.host == "" && !(e.isDefaultBackend() && hasHost) })
 }
 
-// appendUnlistedHosts adds the hosts that no rule names.
+// appendUnlistedHosts adds the virtual hosts for an Ingress whose paths without a host, or default backend, apply to
+// any hostname: one for each name that only spec.tls lists, and one for all remaining names.
 func appendUnlistedHosts(plans []hostPlan, in Input, hostless []entry) []hostPlan {
 	// A host that only spec.tls lists needs a virtual host to get its certificate.
 	for _, tls := range in.Main.Spec.TLS {

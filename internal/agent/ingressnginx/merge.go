@@ -60,6 +60,7 @@ type member struct {
 	headers    serverHeaders
 }
 
+// newMember groups the paths and extra hostnames of ing by host, for MergeHosts.
 func newMember(ing *networkingv1.Ingress) *member {
 	m := &member{Ingress: ing, paths: map[string][]entry{}, aliases: map[string][]InheritedAlias{}}
 	for _, e := range entries(ing) {
@@ -74,8 +75,9 @@ func newMember(ing *networkingv1.Ingress) *member {
 	return m
 }
 
-// MergeHosts returns the settings of the hosts of main. neighbors holds the other Ingresses of each host, in any
-// order and without canaries. All Ingresses already have the defaults of their class.
+// MergeHosts returns the settings that main shares with the other Ingresses of its hosts. ingress-nginx merges them
+// into one server, so an annotation such as use-regex or server-alias affects them all. neighbors holds those other
+// Ingresses by host, in any order and without canaries. All Ingresses already have the defaults of their class.
 func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1.Ingress) Hosts {
 	own := newMember(main)
 	parsed := map[types.NamespacedName]*member{}
@@ -145,7 +147,8 @@ func namespaceFirst(members []*member, namespace string) []*member {
 	return append(own, foreign...)
 }
 
-// mergeHost returns the settings of one host, without its aliases.
+// mergeHost combines what the Ingress own and the other Ingresses of the host name (neighbors) say about that host:
+// regular expressions, TLS, client certificates and header changes. MergeHosts adds the aliases.
 func mergeHost(name string, own *member, neighbors []*member) mergedHost {
 	host := mergedHost{exactPaths: sets.New[string]()}
 	for _, m := range append([]*member{own}, neighbors...) {
@@ -229,7 +232,8 @@ func (h Hosts) verifiesClients() bool {
 	return false
 }
 
-// withoutGrowth returns a copy of h without the settings of neighbors that enlarge the Route of main.
+// withoutGrowth returns a copy of h without the aliases, header changes and regular expressions that other Ingresses
+// impose on main. limitNeighbors uses it if those would make the Route of main too large.
 func (h Hosts) withoutGrowth(main *networkingv1.Ingress) Hosts {
 	alone := MergeHosts(main, nil)
 	reduced := maps.Clone(h)

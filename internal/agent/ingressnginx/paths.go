@@ -50,7 +50,9 @@ func (e entry) withForm(form pathForm) entry {
 // hasOperators reports whether path means something else as an expression. Dots are too common to count.
 func hasOperators(path string) bool { return strings.ContainsAny(path, `()[]{}*+?|^$\`) }
 
-// locate returns paths with their forms. An entry can occur twice.
+// locate decides for each path whether it matches literally or as a regular expression. In ingress-nginx, one Ingress
+// with use-regex or rewrite-target turns all paths of its host into expressions. A path that the class exempts from a
+// login or redirect is returned in both forms, because only the literal one may be exempt.
 func (s *settings) locate(in Input, paths []entry) []entry {
 	var located []entry
 	for _, e := range paths {
@@ -96,7 +98,8 @@ func (s *settings) isLiteralOnly(e entry) bool {
 	return !hasOperators(e.path) || (errors.Is(err, errRegexSyntax) && !pcreSyntax.MatchString(e.path))
 }
 
-// pathExpression is like wrapRegex for the path of e, whose case does not matter.
+// pathExpression converts the path of e to the regular expression of a rule. As in ingress-nginx, it ignores case and
+// matches the start of the request's path.
 func (s *settings) pathExpression(e entry) (*regex.Expression, error) {
 	pattern := e.path
 	if !strings.Contains(pattern, "[") { // An escape within brackets would stand for three characters.

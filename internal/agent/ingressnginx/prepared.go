@@ -39,7 +39,8 @@ type Needs struct {
 	Mirror Server
 }
 
-// NeedsOf parses all annotations of ing.
+// NeedsOf returns the Secrets, Services and servers that the annotations of ing refer to. The caller looks them up
+// before Translate, which reads no cluster.
 func NeedsOf(ing *networkingv1.Ingress) *Needs {
 	s := parseAnnotations(ing.Annotations)
 	return &Needs{
@@ -96,7 +97,8 @@ func (p *Prepared) Borrow(mainRoute *v1alpha1.Route, name string) {
 	}
 }
 
-// usePrepared completes the settings. It must run before any rule is copied from s.rule.
+// usePrepared adds the results of the caller's lookups to the settings, such as the copy of a password file. A failed
+// lookup rejects the Ingress. It must run before any rule is copied from s.rule.
 func (s *settings) usePrepared(p Prepared) {
 	if s.rule.BasicAuth != nil && p.Credentials != "" {
 		s.rule.BasicAuth.Credentials = p.Credentials

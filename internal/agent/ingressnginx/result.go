@@ -58,8 +58,9 @@ func (r *Result) ConfigureBackend(backend *v1alpha1.RouteBackend) {
 	}
 }
 
-// BorrowedBackends returns copies of the backends of mainRoute that r uses. mainRoute may be nil. The
-// canary cannot resolve them itself, because it cannot own a companion Service in another namespace.
+// BorrowedBackends returns copies of the main Ingress's backends for a canary in another namespace, whose rules send
+// some requests there. The canary cannot resolve them itself, because it cannot own a companion (a NodePort Service
+// for a backend) in that namespace. mainRoute may be nil.
 func (r *Result) BorrowedBackends(mainRoute *v1alpha1.Route) []v1alpha1.RouteBackend {
 	if mainRoute == nil {
 		return nil

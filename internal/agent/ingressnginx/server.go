@@ -25,7 +25,8 @@ type Server struct {
 	https bool
 }
 
-// parse returns false if authority is invalid. It leaves s unchanged for the host of the request.
+// parse fills in s from the scheme and the host[:port] of a URL in an annotation, and returns false if they are
+// invalid. It leaves s unchanged for a variable such as $host, which means the host of the request.
 func (s *Server) parse(scheme, authority string) bool {
 	if requestHostPattern.MatchString(authority) {
 		return true

@@ -38,8 +38,9 @@ const (
 	tlsEntrySteps = 512
 )
 
-// planWithinLimits measures the Ingress before each step that multiplies its parts. It returns the result of
-// planHosts, or an error that completes a sentence about the Ingress.
+// planWithinLimits returns the result of planHosts, unless the Ingress would need too large a Route or too much CPU
+// time. A Route repeats annotations for each host and path, so a small Ingress could otherwise exhaust the agent. The
+// error completes a sentence about the Ingress.
 func (t *translation) planWithinLimits(in Input) ([]hostPlan, error) {
 	if len(boundedTLS(in.Main)) < len(in.Main.Spec.TLS) {
 		return nil, fmt.Errorf("has more than %d entries or %d hosts in spec.tls; split it", maxTLSEntries, maxTLSHosts)
@@ -72,7 +73,8 @@ func boundedTLS(ing *networkingv1.Ingress) []networkingv1.IngressTLS {
 	return ing.Spec.TLS
 }
 
-// comparisonSteps estimates the work to select the certificates and the answers for plans, in the worst case.
+// comparisonSteps estimates the worst-case CPU work to match the hosts and paths in plans against spec.tls and the
+// regular expressions of snippets, so that planWithinLimits can refuse an Ingress before that work starts.
 func (s *settings) comparisonSteps(in Input, plans []hostPlan) (steps int64) {
 	var hostSize, pathSize int64
 	for _, a := range s.answers {
@@ -181,8 +183,8 @@ func (h Hosts) inheritedHeaderBytes() (most int) {
 	return most
 }
 
-// limitNeighbors returns in.Hosts, without the settings of neighbors if only those make the Route too large. One
-// Ingress must not take down another.
+// limitNeighbors returns the settings that the Ingress shares with others on its hosts. If its Route would be too
+// large, it drops what those others add, so that one Ingress cannot take down another.
 func (t *translation) limitNeighbors(in Input) Hosts {
 	fits := func(in Input) bool {
 		return len(pathSources(in)) <= maxItems && t.routeBytes(in) <= routespec.MaxRulesBytes

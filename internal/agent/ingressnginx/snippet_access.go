@@ -45,7 +45,8 @@ func (s *snippetParser) accessDirective(d directive) error {
 	return nil
 }
 
-// decideRemainingClients applies "allow all" or "deny all".
+// decideRemainingClients applies nginx's "allow all" or "deny all", which ends a list of access directives. "deny
+// all" turns the earlier allow directives into an allow list, or denies every request if there were none.
 func (s *snippetParser) decideRemainingClients(allow bool) error {
 	switch {
 	case s.rule.SatisfyAny && (allow || len(s.allowed) == 0):

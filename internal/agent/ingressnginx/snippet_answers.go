@@ -24,7 +24,8 @@ var (
 	errCondition = errors.New("has an unsupported condition; test only $host, $uri, $scheme or one $request_method")
 )
 
-// answer is a reply that depends on an if block, a rewrite or a nested location. The first match wins.
+// answer is a response, such as a redirect or a denial, that a snippet gives instead of the backend if a condition
+// holds. It comes from an if block, a rewrite or a nested location. The first match wins.
 type answer struct {
 	reply
 	// wholeHost is true if it also applies outside the paths of the Ingress.
@@ -45,6 +46,8 @@ type answer struct {
 	used bool
 }
 
+// setPath limits the snippet response a to the paths that match pattern. It also records the literal start of an
+// anchored pattern, which narrowAnswer compares with the paths of the Ingress.
 func (s *settings) setPath(a *answer, pattern string, ignoreCase bool) error {
 	path, err := s.snippetExpression(pattern, ignoreCase)
 	if err != nil {
@@ -71,7 +74,8 @@ func (a *answer) appliesTo(host string) bool {
 	return a.host == nil || (a.host.Find(host) != nil) != a.exceptHost
 }
 
-// replyAt returns the reply for one path, without references to groups. It is false if path does not match.
+// replyAt evaluates a snippet's conditional response for one exact path, and fills in references such as $1 in its
+// redirect. It returns false if path does not match the condition.
 func (a *answer) replyAt(path string) (reply, bool) {
 	groups := a.path.Find(path)
 	r := a.reply
@@ -111,7 +115,8 @@ func writeLiterals(text *strings.Builder, re *syntax.Regexp) *syntax.Regexp {
 	return nil
 }
 
-// answerDirective applies return or rewrite.
+// answerDirective applies nginx's return or rewrite outside a block, which responds instead of the backend. wholeHost
+// is true in a server snippet, and false if it applies only to the paths of the Ingress.
 func (s *snippetParser) answerDirective(d directive, wholeHost bool) error {
 	pattern, r, err := directiveReply(d, false)
 	if err != nil {
@@ -127,6 +132,8 @@ func (s *snippetParser) answerDirective(d directive, wholeHost bool) error {
 	return nil
 }
 
+// ifBlock converts an nginx if block that returns a response or redirects. The common test for plain HTTP with a
+// redirect to HTTPS becomes the Ingress's HTTPS redirect. wholeHost is true in a server snippet.
 func (s *snippetParser) ifBlock(d directive, wholeHost bool) error {
 	variable, operator, value := splitCondition(d.args)
 	testsPath := variable == "$uri" || variable == "$request_uri"
@@ -174,6 +181,8 @@ func redirectsToHTTPS(response v1alpha1.Response) bool {
 	return response.Location == "https://${host}${uri}" || response.Location == "https://${header.host}${uri}"
 }
 
+// setCondition limits the snippet response a to the requests that meet the condition of an nginx if block, such as
+// $host = example.com. Only tests of the host, path or method are supported.
 func (s *settings) setCondition(a *answer, variable, operator, value string) error {
 	operator, negated := strings.CutPrefix(operator, "!")
 	pattern := value
@@ -207,7 +216,8 @@ func (s *settings) setCondition(a *answer, variable, operator, value string) err
 	return errCondition
 }
 
-// addAnswer restricts a to the paths that match pattern, unless that is "".
+// addAnswer records a conditional response of a snippet, from which rules are built later. Unless pattern is "", it
+// applies only to the paths that match pattern.
 func (s *snippetParser) addAnswer(a answer, pattern string) error {
 	if pattern != "" {
 		if a.path != nil {
@@ -231,7 +241,8 @@ func (s *snippetParser) addAnswer(a answer, pattern string) error {
 	return nil
 }
 
-// checkHostConditions rejects an Ingress whose answers depend on hostnames that it does not list.
+// checkHostConditions rejects an Ingress that tests $host in a snippet but also serves wildcard or unlisted hosts.
+// The agent evaluates such tests during translation, so it must know every hostname.
 func (s *settings) checkHostConditions(in Input, plans []hostPlan) {
 	i := slices.IndexFunc(s.answers, func(a answer) bool { return a.host != nil })
 	hasWildcard := slices.ContainsFunc(plans, func(plan hostPlan) bool { return strings.HasPrefix(plan.name, "*") })
@@ -254,7 +265,8 @@ func conditionHost(in Input, plan hostPlan) string {
 	return plan.name
 }
 
-// hostAnswerRules returns the rules for the answers that apply to the whole host.
+// hostAnswerRules returns the rules for the responses and redirects of the server snippet that apply to host. Their
+// rank puts them before the paths of all Ingresses, as in nginx.
 func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
 	for i, a := range s.answers {
@@ -268,8 +280,9 @@ func (s *settings) hostAnswerRules(host string) []v1alpha1.RouteRule {
 	return rules
 }
 
-// pathAnswerRules returns the rules that answer requests for e, which has the match path. complete is true if they
-// leave no request for its backend. hasRoot is the result of answersCoverRoot.
+// pathAnswerRules returns the rules with which configuration-snippet responds or redirects instead of the backend of
+// the Ingress path e, whose match is path. complete is true if they leave no request for that backend. hasRoot is the
+// result of answersCoverRoot.
 func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1alpha1.PathMatch) (rules []v1alpha1.RouteRule, complete bool) {
 	exact := e.isExact()
 	for i, a := range s.answers {
@@ -314,8 +327,9 @@ func (s *settings) reportUnusedDenials() {
 	}
 }
 
-// narrowAnswer returns the match for the requests of e that also match a.path, or nil if there are none. A rule
-// cannot have both paths, so this compares how they start. In doubt, a denial matches too much.
+// narrowAnswer combines two path conditions: that of the snippet response a, and the Ingress path e within which it
+// applies. A rule can have only one, so this compares their literal starts. It returns the response and a match that
+// outranks the rule for e, or a nil match if they cannot overlap. In doubt, a denial matches too much.
 func (s *settings) narrowAnswer(a answer, hasRoot bool, e entry, path *v1alpha1.PathMatch) (reply, *v1alpha1.PathMatch) {
 	start := s.entryStart(e)
 	if a.denies() {

@@ -32,7 +32,9 @@ type GlobalSnippet struct {
 	FiltersClients bool
 }
 
-// SplitGlobalSnippet keeps a text that it cannot parse in Rest, so that ValidateClass reports the cause.
+// SplitGlobalSnippet analyzes a snippet from the ConfigMap of ingress-nginx, for a migration. It drops the directives
+// that affect no response, and flags those that a field of a class replaces. The others stay in Rest. So does a text
+// that it cannot parse, so that ValidateClass reports the cause.
 func SplitGlobalSnippet(text string) GlobalSnippet {
 	directives, err := parseDirectives(text)
 	if err != nil {
@@ -65,6 +67,8 @@ func SplitGlobalSnippet(text string) GlobalSnippet {
 	return snippet
 }
 
+// changesNoAnswer reports whether a migration can drop a directive of a controller-wide snippet because it affects no
+// response, for example because it only tunes buffers or defines a log format.
 func changesNoAnswer(d directive) bool {
 	switch {
 	case d.name == "map" || d.name == "geo" || d.name == "split_clients":
@@ -85,6 +89,7 @@ func servesStatus(d directive) bool {
 	return d.name == "stub_status" || slices.ContainsFunc(d.block, servesStatus)
 }
 
+// formatDirectives is the inverse of parseDirectives: it prints directives in nginx syntax.
 func formatDirectives(directives []directive, indent string) string {
 	var text strings.Builder
 	for _, d := range directives {

@@ -81,6 +81,8 @@ func eachHeaderLine(args []string, apply func(name, value string) error) error {
 	return nil
 }
 
+// setRequestHeader applies a directive such as proxy_set_header to the requests to the backends. An empty value
+// removes the header. Values that the proxies send anyway need no change.
 func (s *snippetParser) setRequestHeader(name, value string) error {
 	lowerName := strings.ToLower(name)
 	if slices.Contains(defaultRequestHeaders[lowerName], strings.ToLower(value)) {
@@ -144,6 +146,8 @@ func (s *snippetParser) hideBackendHeader(name string) error {
 	})
 }
 
+// addResponseHeader applies nginx's add_header NAME VALUE [always]. Without "always", error responses do not get the
+// header, unless its value has variables.
 func (s *snippetParser) addResponseHeader(args []string) error {
 	always := len(args) == 3 && args[2] == "always"
 	if always {
@@ -237,6 +241,8 @@ func (s *settings) editHeaders(field **v1alpha1.HeaderChanges, edit func(*v1alph
 	return nil
 }
 
+// snippetHeader validates a header from an annotation or snippet, and converts the nginx variables in its value with
+// convert. The error completes a sentence about the directive or annotation.
 func snippetHeader(name, value string, convert func(string) (v1alpha1.Template, error)) (v1alpha1.Header, error) {
 	if !snippetHeaderName.MatchString(name) {
 		return v1alpha1.Header{}, fmt.Errorf("has the invalid header name %.60q; use letters, digits and hyphens", name)

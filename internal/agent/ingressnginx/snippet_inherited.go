@@ -78,7 +78,8 @@ func (t *translation) inheritHeaders(host mergedHost, rules []v1alpha1.RouteRule
 	}
 }
 
-// inherit adds the changes in outer to a field of s.rule. The rule's own changes win, and so do the headers in kept.
+// inherit merges the header changes in outer, such as those of another Ingress's server snippet, into the request or
+// response headers of s.rule. It skips the headers that the rule already replaces, and those in kept.
 func (s *settings) inherit(field **v1alpha1.HeaderChanges, outer *v1alpha1.HeaderChanges, kept []string) error {
 	if outer == nil {
 		return nil

@@ -97,7 +97,8 @@ func (s *snippetParser) locationReply(block []directive, modifier string) (reply
 	return *r, nil
 }
 
-// nestedLocation applies a location within the paths of the Ingress.
+// nestedLocation converts an nginx location block in configuration-snippet. It becomes a response, such as a denial,
+// for the matching requests within the paths of the Ingress.
 func (s *snippetParser) nestedLocation(d directive) error {
 	modifier, pattern := splitLocation(d.args)
 	r, err := s.locationReply(d.block, modifier)
@@ -121,6 +122,8 @@ func (s *snippetParser) nestedLocation(d directive) error {
 	return s.addAnswer(a, "")
 }
 
+// locationBlock converts an nginx location block in server-snippet, such as "location /admin { deny all; }". It
+// becomes a path that the proxies answer themselves on every host of the Ingress.
 func (s *snippetParser) locationBlock(d directive) error {
 	modifier, path := splitLocation(d.args)
 	r, err := s.locationReply(d.block, modifier)
@@ -168,7 +171,8 @@ func splitLocation(args []string) (modifier, path string) {
 	return "", args[0]
 }
 
-// locationRules returns the rules for the fixed locations of a host that has the given paths.
+// locationRules returns the rules for the location blocks of the server snippet, ranked against the Ingress's paths
+// as in nginx. It omits a location that nginx would never reach, unless that denies requests.
 func (s *settings) locationRules(host mergedHost, paths []entry) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
 	for _, l := range s.locations {

@@ -115,8 +115,9 @@ func (s *settings) serverReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.R
 	return rule
 }
 
-// pathReplyRule returns the rule for an answer within the paths of the Ingress. RedirectToHTTPS is set if the
-// answer must wait for HTTPS on a host that redirects.
+// pathReplyRule returns a rule in which the proxies send r instead of forwarding requests for a path of the Ingress.
+// Most such responses skip the Ingress's restrictions, as in nginx. Redirects keep them, and so does content in a
+// class with locks. RedirectToHTTPS is set if a host that redirects to HTTPS must do so first.
 func (s *settings) pathReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
 	// nginx answers before it checks access. Health checks and CORS preflights rely on that.
 	rule := v1alpha1.RouteRule{CORS: s.rule.CORS}
@@ -178,8 +179,9 @@ func withContentType(headers *v1alpha1.HeaderChanges, fallback string) *v1alpha1
 	return &changes
 }
 
-// blockReply returns the answer of the directives in a location or an if block. It is nil if none answers.
-// hasGroups is true if the block has a regular expression. pattern is as for rewriteReply.
+// blockReply returns the response that an nginx location or if block gives with return, rewrite or deny, or nil if it
+// gives none. hasGroups is true if the block's condition is a regular expression, to whose groups a redirect can
+// refer. pattern is not "" if a rewrite limits the response to the paths that match it.
 func (s *snippetParser) blockReply(block []directive, hasGroups bool) (pattern string, _ *reply, _ error) {
 	outer := s.rule.ResponseHeaders
 	defer func() { s.rule.ResponseHeaders = outer }()
@@ -242,6 +244,9 @@ func directiveReply(d directive, hasGroups bool) (pattern string, _ reply, _ err
 	return "", r, err
 }
 
+// returnReply converts the arguments of nginx's return directive: a URL, or a status with an optional body or URL.
+// nginx's status 444, which closes the connection, becomes 403. hasGroups is true if the URL can refer to groups such
+// as $1.
 func returnReply(args []string, hasGroups bool) (reply, error) {
 	if len(args) == 0 || len(args) > 2 {
 		return reply{}, errDirectiveArguments
@@ -314,7 +319,9 @@ func rewriteReply(args []string) (pattern string, _ reply, _ error) {
 	return pattern, r, err
 }
 
-// withWholePath replaces the group of an anyPathExpression with a variable, if that is possible.
+// withWholePath simplifies the target of a rewrite whose pattern captures the whole path, as in "rewrite ^(.*)$
+// https://example.com$1". Where possible, it replaces $1 with a variable for the request's URI, so that the rule
+// needs no regular expression.
 func withWholePath(pattern, target string, dropsQuery bool) string {
 	if !strings.Contains(pattern, "(") {
 		return target

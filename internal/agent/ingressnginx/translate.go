@@ -64,7 +64,8 @@ type translation struct {
 	diverted map[hostPath]networkingv1.IngressBackend
 }
 
-// translateIngress converts an Ingress without reading any other object.
+// translateIngress converts an Ingress to virtual hosts without reading any other object. It parses the annotations,
+// checks the size limits, builds the rules of each host, and collects the warnings for the Ingress's owner.
 func translateIngress(in Input) *translation {
 	t := &translation{
 		services: map[string]networkingv1.IngressServiceBackend{},
@@ -128,6 +129,8 @@ func (t *translation) reportPathsWithoutMain(in Input) {
 	}
 }
 
+// addHost builds the virtual host for one hostname of the Ingress, with its rules and TLS settings, and adds it to
+// t.hosts. A canary omits the hosts on which it has no rules.
 func (t *translation) addHost(in Input, plan hostPlan) {
 	host := v1alpha1.VirtualHost{AliasOf: plan.aliasOf, Certificate: certificateFor(in, plan.name)}
 	host.Rules = t.withClientAuth(in, plan, t.hostRules(in, plan))
@@ -152,7 +155,9 @@ func (t *translation) addHost(in Input, plan hostPlan) {
 	t.hosts = append(t.hosts, host)
 }
 
-// hostRules returns the rules of a virtual host.
+// hostRules returns the rules for one hostname of an Ingress: the responses and redirects of its snippets and
+// annotations, and the rules that forward its paths to backends. If a restricted path cannot become a rule, the
+// result starts with one that refuses the host, so that no other Ingress serves that path unrestricted.
 func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	if plan.redirectTo != "" {
 		if in.Canary != nil {
@@ -217,7 +222,8 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	return rules[:min(len(rules), maxItems)]
 }
 
-// answerRules is like pathAnswerRules, and adds the answer for all remaining requests, if there is one.
+// answerRules returns the rules with which the proxies respond or redirect instead of the backend of the path e,
+// because of a snippet or a redirect annotation. The second result is true if no request is left for the backend.
 // rule is the result of ruleFor.
 func (t *translation) answerRules(host string, hasRoot bool, e entry, rule v1alpha1.RouteRule) ([]v1alpha1.RouteRule, bool) {
 	answers, complete := t.pathAnswerRules(host, hasRoot, e, rule.Path)
@@ -268,8 +274,9 @@ func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 	return rule, nil
 }
 
-// canaryRules returns one variant of the main Ingress's rule for each split. It returns nil if in.Canary
-// has no ready Pods for the host and path of mainEntry, which must be in t.diverted.
+// canaryRules returns the rules with which a canary takes requests from one path of its main Ingress: a copy of
+// mainRule for each condition on a header, cookie or weight. It returns nil if the canary has no ready Pods for that
+// path. mainEntry must be in t.diverted.
 func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEntry entry) []v1alpha1.RouteRule {
 	backend := t.diverted[mainEntry.hostPath()]
 	if len(t.splits) == 0 {

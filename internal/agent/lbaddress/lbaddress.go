@@ -1,4 +1,6 @@
-// Package lbaddress reads the annotations with which Services and Gateways request and share addresses.
+// Package lbaddress reads the annotations with which Services and Gateways request and share addresses. It also
+// understands those of MetalLB, kube-vip and Cilium, so that migrated objects keep their addresses. Start reading at
+// [Request].
 package lbaddress
 
 import (
@@ -110,8 +112,9 @@ func CheckPools(pools []string) error {
 	return nil
 }
 
-// Addresses returns the requested addresses and their annotation. It omits those in ForeignAnnotations
-// for which moves is true.
+// Addresses returns the IP addresses that an object requests, and the annotation that names them. Fairlead's own
+// annotation wins over those of other load balancers. From the latter, it omits the addresses for which moves is
+// true: those that would change the address of an object that Fairlead already serves.
 func (r Request) Addresses(moves func(address string) bool) (addresses []string, key string) {
 	addresses = commalist.Split(r.Annotations[v1alpha1.AnnotationAddresses])
 	if len(addresses) > 0 || r.OwnOnly {

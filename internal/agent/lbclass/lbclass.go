@@ -73,7 +73,9 @@ type Choice struct {
 	Problem *diagnostic.Problem
 }
 
-// Select returns the class for an object.
+// Select returns the LoadBalancerClass for a Service, Ingress or Gateway, given what it requests and the class that
+// it has now. A new class usually means a new address, so an object that has clients keeps its class if the requested
+// one is unusable. The exception is a request for an internal address; see NoInternalClass.
 func Select(request Request, current Current, settings Settings) Choice {
 	wanted := settings.replacement(request.resolve(settings), request, current)
 	problem := settings.Check(wanted)
@@ -106,7 +108,9 @@ func Select(request Request, current Current, settings Settings) Choice {
 	return Choice{Outcome: Unusable, Class: wanted, Record: request.record(wanted), Problem: problem}
 }
 
-// replacement returns the class that replaces another for an object, or that class itself.
+// replacement applies the Tenant's spec.classReplacements, with which an administrator moves objects to another
+// class. It returns class itself if there is no usable replacement, or if the object is pinned to a class that still
+// works. An object that has already moved does not move back.
 func (s Settings) replacement(class string, request Request, current Current) string {
 	if s.Tenant == nil {
 		return class
@@ -133,8 +137,9 @@ func (r Request) Produced(current Current) bool {
 	return current.Record == r.record(current.Class)
 }
 
-// record includes the class because the agent may write new annotations with the previous spec if the
-// hub rejects an update. A public class must not pass for an internal one after that.
+// record returns the Choice.Record for r, from which Select later tells whether the request has changed. It includes
+// the class because the agent may write new annotations with the previous spec if the hub rejects an update. A public
+// class must not pass for an internal one after that.
 func (r Request) record(class string) string {
 	switch r.selector() {
 	case byDefault:

@@ -83,6 +83,8 @@ func RejectionRemedy(g *v1alpha1.TargetGroup) string {
 	return "set the annotation " + v1alpha1.AnnotationTargetType + " to NodePort, or fix the cause"
 }
 
+// groupChanges returns the writes that make the TargetGroups of one set hold exactly pods. have holds the existing
+// groups by index. wait is positive while the cache lacks an earlier write, so the changes may be outdated.
 func groupChanges(
 	w *syncer.Writer, origin, set string, pods []v1alpha1.Target, check *clusterv1.HealthCheck, have map[int]*v1alpha1.TargetGroup,
 ) (changes []syncer.Change, wait time.Duration) {

@@ -78,8 +78,9 @@ func sliceAddressKeys(o client.Object) (keys []string) {
 	return keys
 }
 
-// WatchPods enqueues the keys that affected returns for each EndpointSlice that lists an address
-// which a Pod has gained or lost. It needs Indexes.
+// WatchPods enqueues the keys that affected returns for each EndpointSlice that lists an address which a Pod has
+// gained or lost. It needs Indexes. VerifyEndpoints allows only the addresses of Pods, so its result can change
+// although the slice does not.
 func WatchPods(env *syncer.Env, affected func(context.Context, *discoveryv1.EndpointSlice) []syncer.Key) syncer.Watch {
 	return syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[*v1.Pod]) (keys []syncer.Key) {
 		for _, address := range changedAddressKeys(e) {
@@ -95,7 +96,8 @@ func WatchPods(env *syncer.Env, affected func(context.Context, *discoveryv1.Endp
 	})
 }
 
-// changedAddressKeys ignores the initial list, because everything is reconciled at startup.
+// changedAddressKeys returns the index keys of the addresses that a Pod may have gained or lost in an event. It
+// ignores the initial list, because everything is reconciled at startup.
 func changedAddressKeys(e syncer.WatchEvent[*v1.Pod]) []string {
 	switch {
 	case e.Type == syncer.Listed:

@@ -14,7 +14,8 @@ func isValidShare(share v1alpha1.WeightedBackend) bool {
 	return share.Backend != "" && share.Backend != UnavailableBackend
 }
 
-// invalidShares counts the shares that reach no Service, for example because a ReferenceGrant is gone.
+// invalidShares counts the entries of weighted backend lists that reach no Service, for example because a
+// ReferenceGrant is gone. An edit that increases the count tightens access.
 func invalidShares(spec *v1alpha1.RouteSpec) (count int) {
 	for _, host := range spec.VirtualHosts {
 		shares := slices.Clone(host.Passthrough)

@@ -64,6 +64,9 @@ type comparison struct {
 	tightens bool
 }
 
+// newComparison prepares the comparison of two versions of a Route's spec. It finds the hosts to which the edit adds
+// rules, a block list or TLS settings. The fallback for a rejected edit cannot include those additions, so it must
+// refuse the requests that they might restrict.
 func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 	c := &comparison{
 		current:      current,
@@ -103,8 +106,9 @@ func newComparison(current, desired *v1alpha1.RouteSpec) *comparison {
 	return c
 }
 
-// overtakenMatches returns the matches that may lose requests to a restricted rule that moves ahead of them.
-// The order decides only within a rank.
+// overtakenMatches returns the matches that may lose requests to a restricted rule that moves ahead of them. The
+// order decides only within a rank. For example, an edit can move a rule with a password before an overlapping open
+// rule. That tightens access although neither rule changes, so the fallback must close the open one.
 func overtakenMatches(old, next indexedHost) sets.Set[match] {
 	if slices.EqualFunc(old.order, next.order, func(a, b *match) bool { return *a == *b }) {
 		return nil
@@ -139,6 +143,8 @@ func overtakenMatches(old, next indexedHost) sets.Set[match] {
 	return overtaken
 }
 
+// edit builds the fallback, which is the current spec without the access that the desired spec takes away, and
+// reports whether there is any such access.
 func (c *comparison) edit() Edit {
 	out := &v1alpha1.RouteSpec{Precedence: c.desired.Precedence}
 	c.attach(out)
@@ -159,7 +165,9 @@ func (c *comparison) leavesClass() bool {
 	return c.current.ClassName != c.desired.ClassName && !keepsLoadBalancer
 }
 
-// attach keeps the Route with its neighbors, which would otherwise serve the requests that it restricts.
+// attach sets the class, LoadBalancer and TLS policy of the fallback out. The fallback follows a move to another
+// LoadBalancer, because the other Routes there would otherwise serve the requests that it restricts. If the Route
+// moves to another class too, the fallback stays where it is; see leavesClass.
 func (c *comparison) attach(out *v1alpha1.RouteSpec) {
 	if c.current.ClassName != c.desired.ClassName || c.current.LoadBalancer != c.desired.LoadBalancer {
 		c.tightens = true
@@ -181,7 +189,8 @@ func (c *comparison) attach(out *v1alpha1.RouteSpec) {
 	}
 }
 
-// keepListeners makes each changed listener refuse its clients.
+// keepListeners copies the current listeners to the fallback out. A listener that the edit changes or removes loses
+// its settings, so that it refuses its clients instead of serving them with outdated ones.
 func (c *comparison) keepListeners(out *v1alpha1.RouteSpec) {
 	for _, l := range c.current.Listeners {
 		isSame := func(other v1alpha1.RouteListener) bool { return equality.Semantic.DeepEqual(other, l) }
@@ -193,8 +202,8 @@ func (c *comparison) keepListeners(out *v1alpha1.RouteSpec) {
 	}
 }
 
-// keepHost adds what remains of a current virtual host. A removed hostname does not even keep its denials,
-// because it may belong to another namespace now.
+// keepHost copies a current virtual host to the fallback out, without the hostnames and the access that the edit
+// takes away. A removed hostname does not even keep its denials, because it may belong to another namespace now.
 func (c *comparison) keepHost(out *v1alpha1.RouteSpec, host v1alpha1.VirtualHost) {
 	var keys []hostKey
 	for _, name := range Hostnames(host) {
@@ -249,6 +258,8 @@ const (
 	ruleClosed
 )
 
+// keepRules reduces the rules of host to those that are safe in the fallback for a rejected edit. keys holds the
+// host's names. They share the rules, so each rule gets the strictest outcome of any name.
 func (c *comparison) keepRules(host *v1alpha1.VirtualHost, keys []hostKey) {
 	var rules []v1alpha1.RouteRule
 	for _, rule := range host.Rules {
@@ -271,6 +282,9 @@ func (c *comparison) keepRules(host *v1alpha1.VirtualHost, keys []hostKey) {
 	host.Rules = rules
 }
 
+// outcomeOf decides what the fallback for a rejected edit does with the current rule that has the match m on one
+// host. It keeps a rule whose access the edit does not reduce. Otherwise, the rule answers with status 503, unless
+// the edit only removes an unrestricted rule.
 func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
 	old, next := c.currentHosts[key].rules[m], c.desiredHosts[key].rules[m]
 	hostStaysOpen := !c.leavesClass() && !c.refused.Has(key) && !c.reblocked.Has(key) && !c.newTLS.Has(key)
@@ -328,6 +342,8 @@ func (c *comparison) keepClientAuth(out *v1alpha1.RouteSpec) {
 	}
 }
 
+// verifiesClientsDifferently reports whether the edit makes an existing rule require client certificates, or changes
+// how a rule that requires them verifies them.
 func (c *comparison) verifiesClientsDifferently() bool {
 	changed := c.current.ClientAuth != nil && !equality.Semantic.DeepEqual(c.current.ClientAuth, c.desired.ClientAuth)
 	for key, host := range c.desiredHosts {
@@ -341,6 +357,8 @@ func (c *comparison) verifiesClientsDifferently() bool {
 	return false
 }
 
+// addRefusals makes the fallback out refuse all requests for the hosts to which the edit adds a restricted rule. The
+// fallback lacks that rule, so a less specific one would otherwise serve its requests to everyone.
 func (c *comparison) addRefusals(out *v1alpha1.RouteSpec) {
 	if len(c.refused) == 0 {
 		return
@@ -374,8 +392,9 @@ func (c *comparison) refusals() (hosts []v1alpha1.VirtualHost) {
 	return hosts
 }
 
-// keepBackends omits the backends that the desired spec lacks, because their owners may have withdrawn
-// their consent. Requests for those fail. Merely replacing a backend can wait, because that wait is short.
+// keepBackends copies the backends that the fallback out refers to. It omits those that the desired spec lacks,
+// because their owners may have withdrawn their consent, for example by deleting a ReferenceGrant. Requests for those
+// fail. Merely replacing a backend does not count as tightening, because such an edit waits only briefly.
 func (c *comparison) keepBackends(out *v1alpha1.RouteSpec) {
 	if invalidShares(c.desired) > invalidShares(c.current) {
 		c.tightens = true

@@ -41,6 +41,8 @@ type match struct {
 	conditions string
 }
 
+// matchOf returns the conditions under which rule applies, as a map key. Compare uses it to find the same rule in the
+// old and the new version of a Route.
 func matchOf(rule *v1alpha1.RouteRule) match {
 	if rule.DenyHost {
 		return match{wholeHost: true}
@@ -76,6 +78,8 @@ type indexedHost struct {
 
 func (h indexedHost) isRefused() bool { return h.rules[match{wholeHost: true}] != nil }
 
+// indexHosts groups the rules and settings of a Route by hostname, so that Compare can compare two versions of the
+// Route even if they divide the hostnames among virtual hosts differently.
 func indexHosts(spec *v1alpha1.RouteSpec) map[hostKey]indexedHost {
 	index := map[hostKey]indexedHost{}
 	for _, host := range spec.VirtualHosts {

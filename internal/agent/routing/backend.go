@@ -84,8 +84,10 @@ func (t *Targets) problemf(reason, format string, args ...any) {
 	t.Problems = append(t.Problems, *diagnostic.Problemf(reason, format, args...))
 }
 
-// Resolve returns the targets of a Service port. It creates a companion Service if it needs a node
-// port. A failure to do so is a problem in the result, so that it does not hold back other changes.
+// Resolve returns how the proxies reach a Service port that is the backend of an Ingress or route: through its Pods
+// or a node port. If the Service has no usable node port, Resolve creates a companion, which is a NodePort Service
+// with the same endpoints. A failure to do so is a problem in the result, so that it does not hold back other
+// changes.
 func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Targets, err error) {
 	s := request.Service
 	targets.Backend.Protocol = protocolOf(request.Port)
@@ -162,8 +164,9 @@ func protocolOf(port v1.ServicePort) v1alpha1.BackendProtocol {
 	return ""
 }
 
-// useCompanion points targets at the node port of a companion Service. If that cannot be updated, its
-// existing node port stays in use. It returns the companion, which may be nil.
+// useCompanion serves a backend without a usable node port: it writes a companion, which is a NodePort Service with
+// the same endpoints, and points targets at its node port. If the companion cannot be updated, its existing node port
+// stays in use. It returns the companion, which may be nil.
 func (r *Resolver) useCompanion(
 	ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice,
 ) *v1.Service {

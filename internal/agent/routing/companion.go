@@ -143,7 +143,9 @@ func lockedPatch(from client.Object) client.Patch {
 	return client.MergeFromWithOptions(from, client.MergeFromWithOptimisticLock{})
 }
 
-// Release removes an owner from a companion Service. It deletes a companion that has no other owner.
+// Release removes an owner from a companion Service. It deletes a companion that has no other owner. A companion is
+// the NodePort Service that the agent creates for a backend. Callers release it when the owner no longer uses that
+// backend, which frees the node port.
 func (r *Resolver) Release(ctx context.Context, key syncer.Key, ownerKind, ownerName string) error {
 	unlock := r.lockCompanion(key)
 	defer unlock()
@@ -210,7 +212,9 @@ func CompanionUsers(companion metav1.Object) (users []syncer.Key) {
 	return users
 }
 
-// ReleaseUser removes a user from a companion Service. It deletes a companion that has no other user.
+// ReleaseUser records that user no longer needs the companion Service at key, which provides a node
+// port for a backend. A user is an Ingress in another namespace, or the IngressClasses. It cannot own
+// the companion, so an annotation records it. Releasing the last user deletes the companion.
 func (r *Resolver) ReleaseUser(ctx context.Context, key, user syncer.Key) error {
 	unlock := r.lockCompanion(key)
 	defer unlock()

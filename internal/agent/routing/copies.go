@@ -19,9 +19,10 @@ func SameCopy(a, b *v1alpha1.RouteCertificate) bool {
 	return a != nil && b != nil && syncer.OriginOf(a) == syncer.OriginOf(b) && a.Spec == b.Spec
 }
 
-// KeepLoadedCopies changes next to keep the RouteCertificates of current that only get a new name, until proxies
-// have had time to load the new ones. Changed data never waits. wanted holds the RouteCertificates of next by
-// name, and current may be nil. The result is when to call again, or 0.
+// KeepLoadedCopies avoids a gap in service when the hub's copy of a Secret gets a new name but keeps its data. It
+// changes next to refer to the old RouteCertificate of current until proxies have had time to load the new one.
+// Changed data never waits. wanted holds the RouteCertificates of next by name, and current may be nil. The result is
+// when to call again, or 0.
 func (r *Resolver) KeepLoadedCopies(
 	ctx context.Context, current, next *v1alpha1.Route, wanted map[string]*v1alpha1.RouteCertificate,
 ) (requeueAfter time.Duration, _ error) {

@@ -77,6 +77,8 @@ func (r *Resolver) Lookup(ctx context.Context, namespace, host string) Answer {
 	return r.hosts.lookup(ctx, namespace, host)
 }
 
+// lookup returns the cached addresses of host, and refreshes them in the background if they are stale. It waits only
+// briefly for that, so that an unresponsive DNS server cannot block the reconciles of other objects.
 func (c *hostCache) lookup(ctx context.Context, namespace, host string) Answer {
 	entry, done, maxWait := c.refresh(ctx, namespace, host)
 	var waited time.Duration
@@ -128,6 +130,7 @@ func (c *hostCache) refresh(ctx context.Context, namespace, host string) (_ *hos
 	return entry, entry.done, maxLookupWait - c.waited
 }
 
+// update resolves host and stores the answer in entry. If the DNS server fails, the previous addresses stay in use.
 func (c *hostCache) update(ctx context.Context, entry *hostEntry, namespace, host string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

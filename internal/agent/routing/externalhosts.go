@@ -43,9 +43,10 @@ type HostRequest struct {
 	Purpose string
 }
 
-// ResolveHost returns the targets for the addresses of a host. Their backend has no port, and no selector
-// if there are no addresses to use. The message of a problem is a cause and its fix. The caller must
-// apply the changes even then, because they remove the addresses that are no longer allowed.
+// ResolveHost returns the targets for a backend that is named by a DNS name or IP address, such as an ExternalName
+// Service. Their backend has no port, and no selector if there are no addresses to use. The message of a problem is a
+// cause and its fix. The caller must apply the changes even then, because they remove the addresses that are no
+// longer allowed.
 func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diagnostic.Problem, error) {
 	answer := r.Lookup(ctx, request.Namespace, request.Host)
 	set := hubname.Hashed(v1alpha1.ExternalHostSetPrefix, request.Origin, request.Purpose, request.Host)
@@ -182,7 +183,9 @@ func parseAddresses(texts []string) (addresses []netip.Addr) {
 	return addresses
 }
 
-// checkAddresses returns a problem unless there are addresses, and the namespace may use all of them.
+// checkAddresses returns a problem unless there are addresses, and the namespace may use all of them. A DNS name can
+// point anywhere, so this keeps a namespace from publishing Nodes, Services or the Pods of other namespaces. Those,
+// and addresses outside the cluster, need the Tenant's permission.
 func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addresses []netip.Addr) (*diagnostic.Problem, error) {
 	if len(addresses) == 0 {
 		return diagnostic.Problemf(feedback.ReasonNoReadyPods, "the agent cannot resolve %s; correct the name, or add it to DNS", request.Host), nil

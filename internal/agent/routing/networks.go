@@ -34,7 +34,8 @@ const (
 	outsideCluster location = "an address outside the cluster"
 )
 
-// locate returns the location of address, as seen from a namespace.
+// locate finds out whether address belongs to a Pod of namespace, to something else in the cluster, or to nothing in
+// it. checkAddresses uses the result to decide whether the namespace may use the address as a backend.
 func (r *Resolver) locate(ctx context.Context, namespace string, address netip.Addr) (location, error) {
 	pods, nodes, services := &v1.PodList{}, &v1.NodeList{}, &v1.ServiceList{}
 	for _, list := range []client.ObjectList{pods, nodes, services} {
@@ -56,7 +57,8 @@ func (r *Resolver) locate(ctx context.Context, namespace string, address netip.A
 	return r.locateNetwork(ctx, address)
 }
 
-// locateNetwork also counts the block around each Pod and Service, because many network plugins ignore the
+// locateNetwork finds out whether an address that no object has is in the cluster's Pod or Service network. Besides
+// the declared ranges, it counts the /24 or /120 around each Pod and Service, because many network plugins ignore the
 // Nodes' spec.podCIDRs, and reading the Service network can fail.
 func (r *Resolver) locateNetwork(ctx context.Context, address netip.Addr) (location, error) {
 	declared, err := r.networks.get(ctx, r.Env)
@@ -109,6 +111,8 @@ type networkCache struct {
 	readAt time.Time
 }
 
+// get returns the cluster's Pod and Service ranges, which a backend that is named by DNS must not point into. It
+// reads them again if they are older than HostRefresh.
 func (c *networkCache) get(ctx context.Context, env *syncer.Env) (declaredNetworks, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,5 +1,6 @@
-// Package routing holds what the sources for Ingresses and Gateway API share: origins, copies of
-// certificates and passwords, and the resolution of Service ports and external hosts to targets.
+// Package routing holds what the sources for Ingresses and Gateway API share: origins, copies of certificates and
+// passwords, and the resolution of Service ports and external hosts to targets. Start reading at [Resolver.Resolve].
+// A companion is a NodePort Service that the agent creates for a backend that has no usable node port of its own.
 package routing
 
 import (

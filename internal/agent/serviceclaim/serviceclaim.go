@@ -1,5 +1,5 @@
-// Package serviceclaim decides which Services the agent manages. It reads the finalizers, annotations
-// and addresses that show whether a Service belongs to the agent or to another controller.
+// Package serviceclaim decides which Services the agent manages. It reads the finalizers, annotations and addresses
+// that show whether a Service belongs to the agent or to another controller. Start reading at [Decide].
 package serviceclaim
 
 import (

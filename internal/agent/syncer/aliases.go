@@ -47,7 +47,9 @@ func (e *Env) Tunneled() bool {
 	return e.Aliases != nil && e.Defaults.TargetType() == TargetTypeTunnel
 }
 
-// withdraw does not wait for the hub, which could keep a port open by delaying a deletion.
+// withdraw tells the tunnel to drain one set of targets, or all sets of the origin if set is empty. Callers
+// do not wait until the hub has deleted the TargetGroups, because the hub could then keep a port of the
+// tenant cluster reachable by delaying the deletion.
 func (e *Env) withdraw(origin, set string) {
 	if e.Aliases != nil {
 		e.Aliases.Withdraw(origin, set)

@@ -110,6 +110,7 @@ func (c *ConflictClient) target(obj client.Object, subresource string) patchTarg
 	return patchTarget{kind, client.ObjectKeyFromObject(obj), subresource}
 }
 
+// load returns the patch history of t. It is empty if there is none, or if its conflict has expired.
 func (c *ConflictClient) load(t patchTarget) patchHistory {
 	stored, _ := c.history.Get(t)
 	if h, ok := stored.(patchHistory); ok && (h.message == "" || time.Now().Before(h.expires)) {
@@ -118,6 +119,11 @@ func (c *ConflictClient) load(t patchTarget) patchHistory {
 	return patchHistory{}
 }
 
+// patch calls send to send p, unless it is backing off from the same patch, in which case it returns
+// ErrContested.
+//
+// If an identical patch changes the object again, someone must have reverted it in between. After maxRepeats
+// such repeats, patch emits a warning event and backs off exponentially.
 func (c *ConflictClient) patch(ctx context.Context, obj client.Object, subresource string, p client.Patch, send func() error) error {
 	data, err := p.Data(obj)
 	if err != nil {
@@ -162,8 +168,8 @@ func (c *ConflictClient) patch(ctx context.Context, obj client.Object, subresour
 	return nil
 }
 
-// conflictMessage names all other field managers, because Kubernetes does not record which one
-// removed a field.
+// conflictMessage tells the user that another controller reverts the agent's changes. It names all other
+// field managers as candidates, because Kubernetes does not record which one removed a field.
 func conflictMessage(t patchTarget, fields []metav1.ManagedFieldsEntry) string {
 	var managers []string
 	for _, f := range fields {

@@ -99,10 +99,10 @@ func certificateProblem(err error) string {
 	return diagnostic.Truncate(rejected.Err.Error(), 140)
 }
 
-// HubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
-// means normal backoff. visible is false if the user should not be told yet, because the failure
-// may be transient. For example, a restarted API server briefly returns Forbidden for every
-// request.
+// HubProblem converts a failed hub write to a problem for the user and a retry interval, where 0 means normal
+// backoff. failing is how long the write has been failing. visible is false if the user should not be told
+// yet, because the failure may be transient. For example, a restarted API server briefly returns Forbidden
+// for every request.
 func HubProblem(err error, failing time.Duration) (p diagnostic.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {
@@ -138,8 +138,9 @@ func HubProblem(err error, failing time.Duration) (p diagnostic.Problem, retry t
 	return p, retry, failing >= ReportDelay
 }
 
-// renameInvalidFields changes the causes in err, if the hub rejected a LoadBalancer as invalid, to
-// name the settings that its user knows. A field without such a setting keeps its name.
+// renameInvalidFields edits err in place if the hub rejected a LoadBalancer as invalid. The user never sees
+// the LoadBalancer, so each field path is replaced with the name of the setting from which the field was
+// derived. A field without such a setting keeps its path.
 func renameInvalidFields(err error, rejected client.Object) {
 	l, isLoadBalancer := rejected.(*clusterv1.LoadBalancer)
 	var status *apierrors.StatusError

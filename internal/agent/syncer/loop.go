@@ -124,6 +124,8 @@ func (l *Loop[T, H]) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: wait}, err
 }
 
+// reconcile cleans up in the hub if the tenant object no longer exists, and otherwise performs the Action
+// that the Adapter chooses. It returns a requeue delay, or 0.
 func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, error) {
 	current, err := l.primary(ctx, l.env.Hub, key)
 	if err != nil {
@@ -165,6 +167,8 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 	return 0, nil
 }
 
+// primary returns the hub object that has the name of key's primary object, or nil. The object may belong to
+// another tenant object; see owns.
 func (l *Loop[T, H]) primary(ctx context.Context, from client.Reader, key Key) (H, error) {
 	return Get[H](ctx, from, l.env.HubKey(l.adapter.HubName(key)))
 }
@@ -190,6 +194,9 @@ func (l *Loop[T, H]) delete(ctx context.Context, key Key, objects ...client.Obje
 	return err
 }
 
+// sync writes the hub objects for obj, adds the finalizer, and reports the result in obj's status. A failed
+// hub write is only retried at first, and is reported once Retries no longer considers it transient. If obj
+// was missing and has reappeared, sync also cancels the delayed deletion that collectOrphan scheduled.
 func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
 	set, report, err := l.adapter.Desired(ctx, obj, current, nil)
 	if err != nil {
@@ -226,6 +233,9 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	return Soonest(res.RequeueAfter, wait), errors.Join(err, finalizerErr, reportErr)
 }
 
+// release removes the hub objects of a tenant object that no longer needs them. It takes several reconciles:
+// it deletes the primary object and requeues until that is gone. Only then does it delete the dependencies
+// and remove the finalizer, so the tenant object does not disappear before its load balancer does.
 func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
 	cleared := make(chan error, 1)
 	go func() { cleared <- l.adapter.ClearStatus(ctx, obj) }()

@@ -33,7 +33,8 @@ type NodePorts interface {
 	Wait(NodePort) time.Duration
 }
 
-// NodePortWait calls e.NodePorts.Wait. It returns 0 if that field or port is nil.
+// NodePortWait returns how long to wait before checking again whether kube-proxy has opened a node port. It
+// returns 0 if there is no need to wait, or if e.NodePorts or port is nil.
 func (e *Env) NodePortWait(port *NodePort) time.Duration {
 	if e.NodePorts == nil || port == nil {
 		return 0
@@ -41,7 +42,8 @@ func (e *Env) NodePortWait(port *NodePort) time.Duration {
 	return e.NodePorts.Wait(*port)
 }
 
-// KubeProxyWait is like NodePortWait, but does not wait for missing Pods.
+// KubeProxyWait is like NodePortWait, but returns 0 if the Service has no Pods to forward to. Ingresses and
+// Gateways use it, so that such a backend does not delay their other changes.
 func (e *Env) KubeProxyWait(port *NodePort) time.Duration {
 	wait := e.NodePortWait(port) // Without Pods, this discards the result of an earlier probe.
 	if port != nil && port.Pods == PodsMissing {

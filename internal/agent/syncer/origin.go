@@ -64,8 +64,8 @@ func (a *HubAccess) release(gone client.Object) {
 // OriginOf returns the origin annotation of a hub object. The TargetGroups of Nodes have the origin "".
 func OriginOf(obj client.Object) string { return obj.GetAnnotations()[v1alpha1.AnnotationOrigin] }
 
-// checkName returns a nameConflictError unless a name is free or belongs to one of origins. It uses only the
-// type of kind.
+// checkName returns a nameConflictError if the hub object with the given name belongs to none of origins. It
+// checks both the recent writes and the cache, and accepts an unused name. Only the Go type of kind matters.
 func (w *Writer) checkName(ctx context.Context, kind client.Object, name string, origins ...string) error {
 	id := objectID{kindOf(kind), name}
 	if holder, claimed := w.env.HubAccess.claims.Get(id); claimed && !slices.Contains(origins, holder.(string)) {
@@ -84,8 +84,9 @@ func (w *Writer) checkName(ctx context.Context, kind client.Object, name string,
 	return nil
 }
 
-// claimNames reserves the name of desired for its origin. A set of Pod TargetGroups belongs to the origin of its
-// first group, so the other groups need that name too.
+// claimNames reserves the name of desired for its origin before a write, so that two concurrent reconciles
+// cannot both take it. The Pods of one backend can be split over several TargetGroups, which form a set. The
+// origin of the first group owns the whole set, so writing any group also reserves the name of the first.
 func (w *Writer) claimNames(ctx context.Context, desired client.Object) error {
 	names := []string{desired.GetName()}
 	if set := desired.GetLabels()[v1alpha1.LabelPods]; set != "" {
@@ -103,7 +104,9 @@ func (w *Writer) claimNames(ctx context.Context, desired client.Object) error {
 	return nil
 }
 
-// checkNewReferences returns an error if a Route gains a LoadBalancer or RouteCertificate of another origin.
+// checkNewReferences returns an error if c makes a Route refer to a LoadBalancer or RouteCertificate that
+// belongs to none of origins. A name collision could otherwise let one namespace use another's address or
+// certificate. References that the Route already has are not checked.
 func (w *Writer) checkNewReferences(ctx context.Context, c Change, origins []string) error {
 	desired, _ := c.Desired.(*v1alpha1.Route)
 	current, _ := c.Current.(*v1alpha1.Route)
@@ -123,8 +126,12 @@ func (w *Writer) checkNewReferences(ctx context.Context, c Change, origins []str
 	return w.checkName(ctx, &clusterv1.LoadBalancer{}, parent, origins...)
 }
 
-// withoutForeignPods returns desired, or a copy in which the selectors for the Pods of other origins select
-// nothing. conflict then names one of those. The rest of the object must still be written, as it may restrict access.
+// withoutForeignPods keeps a LoadBalancer or Route from sending traffic to another origin's Pods. That could
+// happen because it selects their TargetGroups by the name of the set, and names can collide.
+//
+// If all selected sets are unused or belong to origins, it returns desired. Otherwise it returns a copy in
+// which the colliding selectors match nothing, and conflict describes one of the collisions. The caller must
+// still write the copy, because its other changes may restrict access.
 func (w *Writer) withoutForeignPods(
 	ctx context.Context, desired client.Object, origins []string,
 ) (allowed client.Object, conflict, err error) {

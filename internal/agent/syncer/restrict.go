@@ -13,9 +13,12 @@ func isRejection(err error) bool {
 	return err != nil && !isUnreachable(err) && !apierrors.IsConflict(err)
 }
 
-// restrict keeps a LoadBalancer from staying open to clients that the rejected change c excludes.
-// It writes only the new source ranges and the end of direct forwarding, which is unsafe once kube-proxy
-// ignores the Service. It removes all ports if the hub rejects that too.
+// restrict is the fallback when the change c to a LoadBalancer cannot be written. The previous spec then
+// stays in effect, and may admit clients that c excludes. restrict therefore writes only the parts of c that
+// matter for safety: the narrower source ranges, and the end of direct forwarding, which is unsafe once
+// kube-proxy ignores the Service. It removes all ports if the hub rejects that too, or if c has no ports.
+//
+// It does nothing for other kinds of objects, or if c restricts nothing.
 func (w *Writer) restrict(ctx context.Context, c Change) {
 	desired, _ := c.Desired.(*clusterv1.LoadBalancer)
 	current, _ := c.Current.(*clusterv1.LoadBalancer)

@@ -34,7 +34,10 @@ type failure struct {
 	retryAt   time.Time
 }
 
-// Record records a failed write for key. attempted may be nil.
+// Record records a failed write for key, and returns when to retry and what to tell the user. The time in
+// which the hub was unreachable does not count toward reporting a rejection, because an API server can
+// briefly reject requests after a restart. attempted is the change that failed, for use by Remaining, and may
+// be nil.
 func (r *Retries[K]) Record(key K, attempted *Change, err error) Retry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,6 +85,7 @@ func (r *Retries[K]) Remaining(key K, next Change) time.Duration {
 	return max(0, time.Until(f.retryAt))
 }
 
+// sameIntent reports whether two changes write the same content, or are both deletions.
 func sameIntent(a, b Change) bool {
 	if exists(a.Desired) && exists(b.Desired) {
 		return Matches(a.Desired, b.Desired)

@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// SecretNamespaces lists the namespaces in which the agent may read Secrets. If it is empty, that is all.
+// SecretNamespaces lists the namespaces in which the agent may read Secrets. An empty list allows all
+// namespaces.
 type SecretNamespaces []string
 
-// Check returns an error if the agent may not read the Secrets of a namespace. The error completes a sentence
-// about one of them.
+// Check returns an error if the agent may not read the Secrets of a namespace. The message has no subject, so
+// the caller must put the Secret's name before it.
 func (n SecretNamespaces) Check(namespace string) error {
 	if len(n) == 0 || slices.Contains(n, namespace) {
 		return nil

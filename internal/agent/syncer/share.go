@@ -58,7 +58,7 @@ type overShareError struct {
 	quota     int
 }
 
-// Error quotes no usage, so that a change to one object does not change the status of others.
+// Error omits the current usage, so that a change to one object does not change the status of others.
 func (e overShareError) Error() string {
 	return fmt.Sprintf("namespace %s has used up its share of this cluster's quota of %d %s; delete unused objects, "+
 		"or ask the hub administrator to raise the Tenant's spec.quota.%s", e.namespace, e.quota, e.resource.noun, e.resource.field)
@@ -86,7 +86,8 @@ type quotaUsage struct {
 	byNamespace map[string][]int
 }
 
-// holding is what one hub object uses. Its namespace is "" if it serves the whole cluster.
+// holding is the amount of each counted resource that one hub object uses. namespace is the namespace of the
+// object's origin, or "" if the object serves the whole cluster.
 type holding struct {
 	namespace string
 	amounts   []int
@@ -116,8 +117,10 @@ func (u *quotaUsage) forget(id objectID) {
 	u.remove(id)
 }
 
-// reserve records the write of c before it is sent. It refuses only growth, so a namespace keeps what it has.
-// quota may be nil. If the write fails, the caller must call undo.
+// reserve counts the write of c toward its namespace's usage before the write is sent, so that concurrent
+// writes cannot exceed the namespace's share together. It returns an overShareError only if the object grows,
+// so a namespace that is over its share can still update its objects. A nil quota means no limit. If the
+// write fails, the caller must call undo.
 func (u *quotaUsage) reserve(c Change, quota *v1alpha1.TenantQuota) (undo func(), _ error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -144,7 +147,8 @@ func (u *quotaUsage) reserve(c Change, quota *v1alpha1.TenantQuota) (undo func()
 	}, nil
 }
 
-// check returns an error if an object that has the amounts in held may not grow to next.
+// check returns an overShareError if growing an object from the amounts in held to those in next would exceed
+// its namespace's share of a quota. fairuse.QuotaShare defines the share. held is nil for a new object.
 func (u *quotaUsage) check(held []int, next *holding, quota *v1alpha1.TenantQuota) error {
 	if quota == nil || next.namespace == "" {
 		return nil
@@ -197,6 +201,7 @@ func (u *quotaUsage) set(id objectID, h *holding) {
 	}
 }
 
+// remove subtracts an object from the usage, if it was counted. The caller must hold u.mu.
 func (u *quotaUsage) remove(id objectID) {
 	h, known := u.objects[id]
 	if !known {
@@ -215,7 +220,8 @@ func (u *quotaUsage) remove(id objectID) {
 	}
 }
 
-// quotaToDivide returns the Tenant's quota, or nil if a write need not fit into a share of it.
+// quotaToDivide returns the Tenant's quota, of which each namespace gets a share. It returns nil if shares do
+// not apply: the quota is unset or not known yet, or ctx comes from WhileRestoring.
 func (w *Writer) quotaToDivide(ctx context.Context) *v1alpha1.TenantQuota {
 	if w.env.Defaults == nil || ctx.Value(restoringKey{}) != nil {
 		return nil

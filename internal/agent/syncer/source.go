@@ -1,8 +1,17 @@
-// Package syncer copies objects from a tenant cluster to the hub.
+// Package syncer keeps the agent's objects in the hub in sync with the objects of a tenant cluster. It
+// handles what all kinds of objects have in common: the order of writes, stale caches, retries, name
+// conflicts, and either cluster being restored from a backup.
 //
-// Each kind of object, such as Services, has a Source. To add one, implement an Adapter, which
-// computes the hub objects for one tenant object, and pass it to NewLoop, which writes and deletes
-// them.
+// Each kind of tenant object, such as Services, has a Source. Most of the work is split between three types:
+//
+//   - An Adapter computes the hub objects for one tenant object, such as a LoadBalancer for a Service.
+//   - A Loop is the reconciler that calls an Adapter, and deletes hub objects that are no longer needed.
+//   - A Writer makes the changes in the hub. A Source with its own reconciler uses it directly.
+//
+// The origin of a hub object is the tenant object for which it was created, such as Service/default/web.
+//
+// Start reading at Loop.reconcile in loop.go, and then Writer.Apply in writer.go. To add a Source, implement
+// an Adapter and pass it to NewLoop.
 package syncer
 
 import (

@@ -81,7 +81,7 @@ type Deletions[K comparable] struct {
 	pruned time.Time
 }
 
-// Add records the deletion of k.
+// Add records the deletion of k. At most once per deletionTTL, it also drops the expired records.
 func (o *Deletions[K]) Add(k K) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -118,7 +118,17 @@ func (w *Writer) PendingDeletion(cached client.Object) time.Duration {
 	return w.deleted.cacheWait(idOf(cached))
 }
 
-// Apply makes the changes in set, and skips objects that are already up to date in the hub.
+// Apply makes the changes in set, and skips objects that are already up to date in the hub. It works in this
+// order:
+//
+//   - It writes the Dependencies.
+//   - It writes Primary, or Fallback if a dependency failed.
+//   - If the hub rejects a write, it tries Closed or restrict, so that the old version does not stay open to
+//     clients that the new one excludes.
+//   - It deletes the Obsolete objects, but only if nothing failed and the cache shows all writes. After a
+//     write, this therefore takes another call.
+//
+// The Result is valid even if Apply returns an error.
 func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	var res Result
 	var podConflict error
@@ -181,7 +191,11 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	return res, err
 }
 
-// apply makes one change, and returns how long to wait for the cache to show it. origins is as in Objects.
+// apply writes or deletes one object. It skips a write if the hub already has the desired content, or if the
+// same write is still on its way to the cache. Before a write, it checks the object's size, the ownership of
+// its name and references, and the namespace's share of the quota.
+//
+// wait is how long to wait for the cache to show this write or an earlier one. origins is as in Objects.
 func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote bool, wait time.Duration, err error) {
 	if !exists(c.Desired) {
 		if _, wait, pending := w.written.Pending(idOf(c.Current), c.Current); pending && c.Serial {
@@ -239,6 +253,8 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	return true, CacheTimeout, nil
 }
 
+// serverSideApply writes the spec, labels, annotations and finalizers of c.Desired, and takes over fields
+// that other field managers have set. It returns the object as the hub stored it.
 func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, error) {
 	gvk, err := w.hub().GroupVersionKindFor(c.Desired)
 	if err != nil {
@@ -258,6 +274,9 @@ func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, 
 	return u, w.hub().Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
 }
 
+// createOrPatch writes a Locked change. Unlike serverSideApply, it fails if the object was created or
+// modified since c.Current was read. It keeps the labels and annotations of other clients, except for
+// ownedAnnotations and retain-until.
 func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, error) {
 	desired := clone(c.Desired)
 	if !exists(c.Current) {
@@ -274,7 +293,9 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	return next, w.hub().Patch(ctx, next, patch, client.FieldOwner(FieldManager))
 }
 
-// delete deletes objects unless they are already terminating, gone or replaced. Each must have one of origins.
+// delete deletes objects from the hub, and skips those that are already terminating or gone. A UID
+// precondition protects a newer object of the same name. An object that belongs to none of origins is kept,
+// and causes a nameConflictError.
 func (w *Writer) delete(ctx context.Context, origins []string, objects ...client.Object) error {
 	var errs []error
 	for _, obj := range objects {

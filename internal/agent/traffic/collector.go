@@ -73,6 +73,8 @@ func (c *Collector) Start(ctx context.Context) error {
 	return nil
 }
 
+// receive adds the manager's stream of traffic counters to the totals until the stream ends. It then marks the
+// Collector as disconnected, which sets fairlead_traffic_up to 0.
 func (c *Collector) receive(ctx context.Context) error {
 	request := stream.Request{Type: stream.TypeCounters, Selector: telemetry.Selector{Tenant: c.options.Tenant}}
 	err := c.options.Manager.Run(ctx, request, func(_ *stream.Conn, m stream.Message) error {
@@ -88,6 +90,8 @@ func (c *Collector) receive(ctx context.Context) error {
 	return err
 }
 
+// add adds one message from the manager to the totals. Objects beyond MaxObjects share one total, which bounds the
+// number of Prometheus series.
 func (c *Collector) add(increases *stream.Increases) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,6 +133,8 @@ func (c *Collector) syncObjects(ctx context.Context) {
 	}
 }
 
+// listObjects returns the objects that can have traffic metrics: the origins of the tenant's LoadBalancers and Routes
+// in the hub.
 func (c *Collector) listObjects(ctx context.Context) (sets.Set[telemetry.Object], error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // The cache blocks until it has synced.
 	defer cancel()

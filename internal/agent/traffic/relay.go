@@ -1,5 +1,5 @@
-// Package traffic makes a tenant's traffic readable in its own cluster: as Prometheus metrics, and
-// as streams for the commands top and logs.
+// Package traffic makes a tenant's traffic readable in its own cluster: as Prometheus metrics, and as streams for the
+// commands top and logs. [Collector] exports the metrics, and [Relay] serves the streams.
 package traffic
 
 import (
@@ -23,7 +23,8 @@ type Relay struct {
 	Logger *slog.Logger
 }
 
-// Serve implements stream.Handler.
+// Serve implements stream.Handler. It forwards a request of the command top or logs to the manager, limited to this
+// tenant, and streams the answers back to the user.
 func (r *Relay) Serve(ctx context.Context, session *stream.Session) error {
 	request := session.Request
 	request.Selector.Tenant = r.Tenant

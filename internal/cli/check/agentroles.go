@@ -25,7 +25,8 @@ const (
 	tunnelBinding = "fairlead-connector-metrics-review"
 )
 
-// agentRoles returns the RBAC manifests that the agent of a cluster needs.
+// agentRoles returns the RBAC manifests that the agent of a cluster needs, for comparison with what is installed. The
+// agent in the hub's own cluster uses its Pod's token, so it does not need the Role for saving one.
 func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
 	roles, err := rbac.Tenant()
 	if err != nil {
@@ -42,7 +43,9 @@ func agentRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Uns
 	return slices.DeleteFunc(roles, func(o *unstructured.Unstructured) bool { return o.GetName() == tokenRole }), nil
 }
 
-// optionalRoles returns the additional manifests of the features that an agent was installed with.
+// optionalRoles returns the RBAC manifests of the optional features, Ingresses and the tunnel, that an agent was
+// installed with. It detects each feature by its ClusterRoleBinding, so that the check does not demand permissions
+// for unused features.
 func optionalRoles(ctx context.Context, cluster client.Reader) ([]*unstructured.Unstructured, error) {
 	features := []struct {
 		binding string

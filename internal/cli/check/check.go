@@ -1,5 +1,8 @@
 // Package check implements "fairlead check". The Collect functions read Facts from the clusters,
 // and Diagnose turns them into a Report.
+//
+// The command verifies an installation and suggests a fix for each problem. Start with Diagnose. Pre checks a cluster
+// before the installation, and Connectivity sends a request through a temporary load balancer.
 package check
 
 import (
@@ -93,6 +96,8 @@ func (r *Report) MarkIncomplete() {
 
 func (r *Report) add(c Result) { r.Checks = append(r.Checks, c) }
 
+// checkServer reports whether an API server's Kubernetes version is supported for its role. If s has sample resource
+// versions, it also verifies that they are increasing integers, which the proxies' acknowledgements rely on.
 func (r *Report) checkServer(area, object string, role minversion.Role, s Server) {
 	tooOld := role.CheckVersion(s.Version)
 	c := Result{Area: area, Object: object, State: output.OK, Message: "Kubernetes " + s.Version}
@@ -197,6 +202,7 @@ func (r *Report) checkPermissions(all []Permissions) {
 	}
 }
 
+// checkManager reports whether a manager holds a current leader Lease and can watch the kinds that it needs.
 func (r *Report) checkManager(f *Facts) {
 	c := Result{Area: areaManager, Object: "manager", State: output.OK}
 	if f.IsForbidden("leases") {
@@ -250,6 +256,8 @@ func (r *Report) checkProxies(f *Facts) {
 	}
 }
 
+// checkProxy adds one result for a proxy: the first problem among its process, its sync with the hub, its traffic,
+// its ProxyReports and its clock.
 func (r *Report) checkProxy(f *Facts, v *proxystate.Proxy) {
 	p := f.Proxy(v.Name)
 	stage := inspect.ProxyProcessStage(f.Objects, p, v)
@@ -354,6 +362,8 @@ func (r *Report) checkTokens(f *Facts) {
 // minute.
 const agentLeaseTimeout = 3 * time.Minute
 
+// checkTenantCluster checks the cluster that --tenant-context selects: its Kubernetes version, whether it is bound to
+// the expected Tenant, the agent's RBAC, and the Gateway API CRDs.
 func (r *Report) checkTenantCluster(f *Facts) {
 	x := f.Cluster
 	r.checkServer(areaTenant, "cluster", minversion.Tenant, x.Server)

@@ -90,7 +90,8 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress fu
 	return f, err
 }
 
-// readComponents sets f.Objects only if all of its requests succeed.
+// readComponents reads the hub's objects, the agents' Leases and the hub's security settings into f. It sets
+// f.Objects only if all requests succeed, so that Diagnose does not report missing data as faults.
 func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
 	var versionsErr, optInsErr, networksErr, envoyErr error
 	var others sync.WaitGroup
@@ -278,6 +279,8 @@ func (a *inspector) compareManifests(ctx context.Context, area string, objects [
 	return out, err
 }
 
+// compareManifest reports whether the installed object matches its manifest o. The API server adds defaults, so an
+// object that looks different is compared with the result of a dry-run apply as the given field manager.
 func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.Unstructured, manager string) (InstalledState, error) {
 	existing, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
 	switch {

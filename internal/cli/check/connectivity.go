@@ -126,6 +126,8 @@ func (c *connectivityCheck) add(state output.State, object, message, fix string)
 	c.report.OK = c.report.OK && !state.IsFailing()
 }
 
+// run performs the steps of "fairlead check --connectivity", and records a result for each. It creates the test Pod
+// and its Service, waits for both, and then requests the address from this machine and from the hub.
 func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	fail := func(object string, err error, fix string) {
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -183,7 +185,9 @@ func (c *connectivityCheck) awaitNonce(ctx context.Context, url string, timeout 
 	return c.wait(ctx, "a response from "+url, func() error { return requestNonce(ctx, url, c.nonce) })
 }
 
-// pod returns a Pod that pulls its image like the agent, whose spec may be empty.
+// pod returns the test Pod, an HTTP server that answers with c.nonce. It copies the image, pull secrets and
+// scheduling constraints from the agent's Pod spec, which may be empty, because those are known to work in this
+// cluster.
 func (c *connectivityCheck) pod(agent corev1.PodSpec) *corev1.Pod {
 	var from corev1.Container
 	if i := slices.IndexFunc(agent.Containers, func(x corev1.Container) bool { return x.Name == "agent" }); i >= 0 {
@@ -217,6 +221,7 @@ func (c *connectivityCheck) pod(agent corev1.PodSpec) *corev1.Pod {
 	}
 }
 
+// service returns the Service of type LoadBalancer that exposes the test Pod.
 func (c *connectivityCheck) service() *corev1.Service {
 	s := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "check"},
@@ -234,7 +239,8 @@ func (c *connectivityCheck) service() *corev1.Service {
 	return s
 }
 
-// create creates a Pod and other objects. It copies the pull secrets from secretNamespace.
+// create creates the test Pod in the temporary namespace, together with its ServiceAccount, copies of its pull
+// secrets from secretNamespace, and the other objects.
 func (c *connectivityCheck) create(ctx context.Context, secretNamespace string, pod *corev1.Pod, others ...client.Object) error {
 	// A new namespace does not have its default ServiceAccount yet.
 	objects := []client.Object{&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: pod.Spec.ServiceAccountName}}}
@@ -318,6 +324,8 @@ func (c *connectivityCheck) serviceProblem(ctx context.Context, s *corev1.Servic
 	return nil
 }
 
+// requestNonce sends one request to url, and fails unless the response contains nonce. The nonce is a random text
+// that the test Pod returns, so it distinguishes that Pod from another server at the same address.
 func requestNonce(ctx context.Context, url, nonce string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -341,6 +349,9 @@ func requestNonce(ctx context.Context, url, nonce string) error {
 	return nil
 }
 
+// cleanUp deletes the test Service and the temporary namespace, waits until they are gone, and records the result. It
+// has its own timeout, so it also runs after Ctrl-C. A remaining Service is a failure because it may hold an address;
+// a remaining namespace is only a warning.
 func (c *connectivityCheck) cleanUp(ctx context.Context, namespace *corev1.Namespace) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

@@ -64,7 +64,9 @@ func (c *connectivityCheck) addUntested(ctx context.Context, err error, fix stri
 	c.add(output.Warning, clientObject, "not tested: "+err.Error(), fix)
 }
 
-// findAnnouncer returns the Pod of a proxy that announces the address, or the reason to skip the request.
+// findAnnouncer returns the Pod of a proxy that announces the test Service's address, so that the client Pod can run
+// on the same Node. If that test does not apply, for example because the proxies run outside the hub, it returns
+// skipReason instead.
 func (c *connectivityCheck) findAnnouncer(ctx context.Context, address string) (proxy *corev1.Pod, skipReason string, err error) {
 	pods := &corev1.PodList{}
 	isProxy := client.MatchingLabels{"app.kubernetes.io/name": "fairlead", "app.kubernetes.io/component": "proxy"}
@@ -95,6 +97,7 @@ func (c *connectivityCheck) findAnnouncer(ctx context.Context, address string) (
 	return &pods.Items[i], "", nil
 }
 
+// findLoadBalancer returns the hub's LoadBalancer for the test Service, which has the given address.
 func (c *connectivityCheck) findLoadBalancer(ctx context.Context, address string) (*clusterv1.LoadBalancer, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := c.hub.Client.List(ctx, list); err != nil {
@@ -153,7 +156,8 @@ func (c *connectivityCheck) announcers(ctx context.Context, l *clusterv1.LoadBal
 	return names, err
 }
 
-// clientPod uses the proxy's image, because the Node already has it.
+// clientPod returns a Pod that requests url once it runs on the Node of the given proxy Pod, and then exits. It uses
+// the proxy's image, because the Node already has it.
 func (c *connectivityCheck) clientPod(proxy *corev1.Pod, url string) *corev1.Pod {
 	pod := c.pod(corev1.PodSpec{ImagePullSecrets: proxy.Spec.ImagePullSecrets, Tolerations: proxy.Spec.Tolerations})
 	pod.Spec.NodeName = proxy.Spec.NodeName
@@ -172,6 +176,8 @@ func (c *connectivityCheck) clientPod(proxy *corev1.Pod, url string) *corev1.Pod
 	return pod
 }
 
+// runClient runs the client Pod next to the announcing proxy, and records whether its request to url succeeded. If
+// the Pod cannot run, the result is only a warning, because that says nothing about the load balancer.
 func (c *connectivityCheck) runClient(ctx context.Context, proxy *corev1.Pod, url string) {
 	pod := c.clientPod(proxy, url)
 	if err := c.create(ctx, proxy.Namespace, pod); err != nil {
@@ -206,7 +212,9 @@ func (c *connectivityCheck) runClient(ctx context.Context, proxy *corev1.Pod, ur
 	}
 }
 
-// requestFailure returns why the request of a finished Pod failed, or "". An error means that it has no result.
+// requestFailure reads the result of the finished client Pod. It returns "" if the request succeeded, and the
+// termination message if it failed. An error means that the Pod ended for another reason, such as eviction, so the
+// result is unknown.
 func requestFailure(status *corev1.PodStatus) (string, error) {
 	if status.Phase == corev1.PodSucceeded {
 		return "", nil

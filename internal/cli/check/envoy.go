@@ -31,8 +31,8 @@ func (f *Facts) readEnvoy(ctx context.Context, hub client.Reader) error {
 	return nil
 }
 
-// checkEnvoyRollout names the proxies whose Nodes may block Envoy's replacement. Fenced proxies
-// count, because fencing does not remove their Pods.
+// checkEnvoyRollout warns if the Envoy DaemonSet is being updated while proxies are unreachable, because a Pod on a
+// Node that is off can block the rollout. Fenced proxies count too, because fencing does not remove their Pods.
 func (r *Report) checkEnvoyRollout(f *Facts) {
 	if !f.EnvoyUpdating {
 		return

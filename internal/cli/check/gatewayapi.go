@@ -7,7 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/cli/output"
 )
 
-// checkGatewayAPI only warns, because a cluster can have the CRDs for another controller.
+// checkGatewayAPI reports whether the agent supports the tenant cluster's Gateway API CRDs. Problems are only
+// warnings, because the cluster may have the CRDs for another controller.
 func (r *Report) checkGatewayAPI(x *ClusterFacts) {
 	add := func(result Result) {
 		result.Area, result.Object = areaTenant, "Gateway API"

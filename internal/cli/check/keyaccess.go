@@ -42,7 +42,8 @@ func (r *Report) checkKeyAccess(f *Facts) {
 	}
 }
 
-// checkKeysAtRest is only a reminder, because the API does not show how the hub stores objects.
+// checkKeysAtRest reminds the administrator to encrypt RouteCertificates at rest, if any Route uses one. It cannot
+// verify that, because the API does not show how the hub stores objects.
 func (r *Report) checkKeysAtRest(f *Facts) {
 	if len(classesOfNamespacesWithKeys(f)) == 0 {
 		return
@@ -65,7 +66,8 @@ func (r *Report) warnKeyAccess(pool string, tenants []string, fix string) {
 	r.warnLoosened("Proxy pool "+pool, message+diagnostic.List(tenants, output.MaxListedNames), fix)
 }
 
-// classesOfNamespacesWithKeys returns the classes in use for each namespace whose Routes have RouteCertificates.
+// classesOfNamespacesWithKeys returns the LoadBalancerClasses in use in each hub namespace that has TLS keys or
+// password files (RouteCertificates). checkKeyAccess derives from them which proxy pools need those keys.
 func classesOfNamespacesWithKeys(f *Facts) map[string]sets.Set[string] {
 	used := map[string]sets.Set[string]{}
 	for _, route := range f.Routes {

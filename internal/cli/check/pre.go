@@ -77,6 +77,8 @@ func Pre(ctx context.Context, c client.Client, cfg *rest.Config, role minversion
 	return p.run(ctx, role)
 }
 
+// prerequisites lists the checks of "fairlead check --pre" for a role. A hub gets those of a tenant, plus those for
+// running proxies.
 func (p *preflight) prerequisites(role minversion.Role) []prerequisite {
 	common := []prerequisite{
 		{areaCluster, "Kubernetes", p.versionFor(minversion.Tenant)},
@@ -100,6 +102,8 @@ func (p *preflight) prerequisites(role minversion.Role) []prerequisite {
 	)
 }
 
+// run evaluates all prerequisites concurrently, and concludes whether the cluster can be a hub or a tenant. The
+// report is usable even with an error.
 func (p *preflight) run(ctx context.Context, role minversion.Role) (*PreReport, error) {
 	all := p.prerequisites(role)
 	results := make([]Result, len(all))
@@ -122,7 +126,8 @@ func (p *preflight) run(ctx context.Context, role minversion.Role) (*PreReport, 
 	return r, err
 }
 
-// evaluate returns a result even with an error. A missing permission is not an error.
+// evaluate runs one check of "fairlead check --pre". A missing permission gives a Skipped result. Any other error
+// gives a Waiting result and is also returned, so that the report shows what was not checked.
 func (p prerequisite) evaluate(ctx context.Context) (Result, error) {
 	c, err := p.check(ctx)
 	switch {

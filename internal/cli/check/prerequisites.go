@@ -47,7 +47,8 @@ func (p *preflight) versionFor(role minversion.Role) func(context.Context) (Resu
 	}
 }
 
-// permissions samples the kinds that every installation creates. The API server stores no reviews.
+// permissions checks that the user may install Fairlead, by asking the API server about some of the kinds that every
+// installation creates. The access reviews change nothing in the cluster.
 func (p *preflight) permissions(ctx context.Context) (Result, error) {
 	var missing []string
 	for _, a := range []authorizationv1.ResourceAttributes{
@@ -83,6 +84,8 @@ func (p *preflight) listLinuxNodes(ctx context.Context) ([]corev1.Node, int, err
 	return slices.DeleteFunc(nodes.Items, hasOtherOS), len(nodes.Items), nil
 }
 
+// nodes checks that the cluster has Linux Nodes for Fairlead's Pods, and reports their IP families, which load
+// balancer addresses should match.
 func (p *preflight) nodes(ctx context.Context) (Result, error) {
 	linux, total, err := p.listLinuxNodes(ctx)
 	if err != nil {
@@ -110,6 +113,7 @@ func (p *preflight) nodes(ctx context.Context) (Result, error) {
 	return okResult(fmt.Sprintf("%d of %d run Linux; use %s addresses for load balancers", len(linux), total, names)), nil
 }
 
+// kernels checks that the Nodes of a future hub have a Linux version that can run proxies. It fails only if none has.
 func (p *preflight) kernels(ctx context.Context) (Result, error) {
 	linux, _, err := p.listLinuxNodes(ctx)
 	if err != nil {
@@ -132,6 +136,8 @@ func (p *preflight) kernels(ctx context.Context) (Result, error) {
 	return warningResult(message, "Select the other nodes with the Helm value proxy.nodeSelector."), nil
 }
 
+// otherLoadBalancers looks for another load balancer controller in the cluster, and reports how it would affect a new
+// agent.
 func (p *preflight) otherLoadBalancers(ctx context.Context) (Result, error) {
 	other, err := install.FindOtherLoadBalancer(ctx, p.Client)
 	switch {
@@ -146,6 +152,8 @@ func (p *preflight) otherLoadBalancers(ctx context.Context) (Result, error) {
 	return okResult(cmp.Or(other.Evidence, "none found")), nil
 }
 
+// networkPlugin guesses the cluster's CNI plugin from the names of its DaemonSets. The result only points the user to
+// the platform notes.
 func (p *preflight) networkPlugin(ctx context.Context) (Result, error) {
 	daemonSets := &appsv1.DaemonSetList{}
 	if err := p.List(ctx, daemonSets); err != nil {
@@ -169,6 +177,8 @@ func (p *preflight) systemSetting(ctx context.Context, name, key string) (string
 	return settings.Data[key], client.IgnoreNotFound(err)
 }
 
+// kubeProxy reports the mode of kube-proxy. It warns about IPVS mode without strictARP, which prevents direct
+// forwarding.
 func (p *preflight) kubeProxy(ctx context.Context) (Result, error) {
 	replacement, err := p.systemSetting(ctx, "cilium-config", "kube-proxy-replacement")
 	if err != nil {
@@ -196,7 +206,8 @@ func (p *preflight) kubeProxy(ctx context.Context) (Result, error) {
 	return okResult(cmp.Or(config.Mode, "iptables") + " mode"), nil
 }
 
-// ciliumSettings looks for the two settings that a proxy on a Cilium node cannot adapt to.
+// ciliumSettings warns about the Cilium settings that affect proxies on the hub's Nodes if Cilium replaces
+// kube-proxy: eBPF host routing in an old release, and a custom node port range.
 func (p *preflight) ciliumSettings(ctx context.Context) (Result, error) {
 	config, agent := &corev1.ConfigMap{}, &appsv1.DaemonSet{}
 	for name, into := range map[string]client.Object{"cilium-config": config, "cilium": agent} {
@@ -234,6 +245,8 @@ func imageTag(d *appsv1.DaemonSet) string {
 	return tag
 }
 
+// networkPolicies warns about namespaces with a default-deny NetworkPolicy, which would block load balancer traffic
+// or Fairlead's own Pods.
 func (p *preflight) networkPolicies(ctx context.Context) (Result, error) {
 	policies := &networkingv1.NetworkPolicyList{}
 	if err := p.List(ctx, policies); err != nil {
@@ -281,6 +294,8 @@ func deniesByDefault(policy *networkingv1.NetworkPolicy) bool {
 	return deniesIngress || (deniesEgress && policy.Namespace == v1alpha1.SystemNamespace)
 }
 
+// gatewayAPI warns if the agent does not fully support the installed Gateway API CRDs. They are optional, so their
+// absence is fine.
 func (p *preflight) gatewayAPI(ctx context.Context) (Result, error) {
 	found, err := p.inspectGatewayAPI(ctx)
 	if err != nil {
@@ -314,7 +329,8 @@ func (p *preflight) openShift(context.Context) (Result, error) {
 		"Let the agent create endpointslices/restricted. See docs/guides/customize-pods.md."), nil
 }
 
-// podSecurity looks for what can refuse the proxies' Pods. Fairlead's other Pods meet the standard "restricted".
+// podSecurity warns about admission controls that may refuse the proxies' Pods, which need access to the host:
+// OpenShift, Pod Security Admission, Kyverno and Gatekeeper. Fairlead's other Pods meet the standard "restricted".
 func (p *preflight) podSecurity(ctx context.Context) (Result, error) {
 	const hosts, enforce = v1alpha1.ProxyPodNamespace, "pod-security.kubernetes.io/enforce"
 

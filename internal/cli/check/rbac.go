@@ -159,6 +159,7 @@ func (a *inspector) reviewAccess(ctx context.Context, requirements []requirement
 	return out, nil
 }
 
+// formatPermission describes a missing RBAC permission for the report, such as "update leases in fairlead".
 func formatPermission(a *authorizationv1.ResourceAttributes) string {
 	text := a.Verb + " " + a.Resource
 	if a.Subresource != "" {

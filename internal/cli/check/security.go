@@ -118,6 +118,8 @@ func sharedReleaseNamespace(ctx context.Context, hub client.Reader, namespace st
 	return all, nil
 }
 
+// flagOptIns returns a finding for each container argument in pod that lifts a default security restriction; see
+// optInFlags. object names the workload in the report.
 func flagOptIns(object string, pod *corev1.PodSpec) (all []OptIn) {
 	for _, container := range pod.Containers {
 		for _, arg := range container.Args {
@@ -194,7 +196,8 @@ func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][
 	}
 }
 
-// checkRangeConflicts reports the ranges that give a Tenant protected addresses.
+// checkRangeConflicts warns if a Tenant's spec.targetCIDRs would let it send traffic to addresses that are not its
+// own, such as those of the hub or of another Tenant.
 func (r *Report) checkRangeConflicts(t *v1alpha1.Tenant, tenants []*v1alpha1.Tenant, hub tenancy.HubNetworks) {
 	var conflicts []string
 	for _, p := range tenancy.TargetRanges(t) {
@@ -214,6 +217,8 @@ func (r *Report) checkRangeConflicts(t *v1alpha1.Tenant, tenants []*v1alpha1.Ten
 	}
 }
 
+// checkTenantOptIns warns about each field of a Tenant that weakens the isolation between tenants or namespaces. Such
+// a setting may be intended, so it does not fail the check.
 func (r *Report) checkTenantOptIns(t *v1alpha1.Tenant) {
 	if t.Spec.ShareTargets {
 		r.warnLoosened("Tenant "+t.Name,

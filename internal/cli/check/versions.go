@@ -32,6 +32,8 @@ func (r *Report) checkVersions(f *Facts) {
 	}
 }
 
+// summarizeVersions returns the result that lists the versions of the CLI, manager, proxies and agents, when none
+// violates the skew policy. Differing versions are a warning unless all are releases.
 func summarizeVersions(f *Facts) Result {
 	components := componentsByVersion(f.Objects)
 	allReleases := version.IsRelease(f.Version) && version.IsRelease(f.HubVersion())
@@ -59,6 +61,7 @@ func summarizeVersions(f *Facts) Result {
 	return c
 }
 
+// componentsByVersion groups the names of the manager, proxies and agents by the version that they last reported.
 func componentsByVersion(o *inspect.Objects) map[string][]string {
 	components := map[string][]string{}
 	add := func(v, name string) {

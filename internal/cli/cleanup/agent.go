@@ -56,6 +56,8 @@ func isAgentFinalizer(finalizer string) bool {
 	return finalizer == clusterv1.MirrorFinalizer || finalizer == clusterv1.TargetCleanupFinalizer
 }
 
+// removeFinalizersFrom removes the agent's finalizers and hub UID annotation from l, so that l can be deleted without
+// the agent. It retries on conflicts, and ignores a LoadBalancer that no longer exists.
 func removeFinalizersFrom(ctx context.Context, h *inspect.Hub, l *clusterv1.LoadBalancer) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := l.DeepCopy()

@@ -1,5 +1,8 @@
 // Package cleanup removes the metadata that an uninstalled manager or agent left on Machines, Nodes
 // and LoadBalancers.
+//
+// Without the controller, nothing else removes that metadata, and it can block deletions. Start with Run, which
+// implements "fairlead manager cleanup".
 package cleanup
 
 import (
@@ -81,6 +84,9 @@ func reportExternalLoadBalancers(ctx context.Context, h *inspect.Hub, out *Resul
 	return nil
 }
 
+// cleanMetadata does the main work of Run. Unless forced, it changes nothing while a manager or agent is the leader,
+// because that process would restore the metadata. It then cleans each Machine and Node, and verifies the result.
+// With o.Agent, it finally removes the finalizers of the LoadBalancers.
 func cleanMetadata(ctx context.Context, h *inspect.Hub, o Options, onProgress func(Line)) (Result, error) {
 	out := Result{Machines: []Line{}}
 	if !o.Force {
@@ -242,7 +248,7 @@ func managedKeys(of targetstate.Kind, m *unstructured.Unstructured) []string {
 const labelKeyPrefix = "label "
 
 // ownsNameLabel reports whether Fairlead is the only field manager of the Machine's
-// loadbalancer.cluster.x-k8s.io/name label.
+// loadbalancer.cluster.x-k8s.io/name label. Cleanup must keep the label if a user or another controller also set it.
 func ownsNameLabel(m *unstructured.Unstructured) bool {
 	if _, has := m.GetLabels()[targetstate.NameLabel]; !has {
 		return false

@@ -95,6 +95,8 @@ func (o *checkFlags) validate() error {
 	return nil
 }
 
+// run runs "fairlead check" and prints the report. After a timeout or Ctrl-C, it prints the results so far and marks
+// them as incomplete.
 func (o *checkFlags) run(cmd *cobra.Command) (passed bool, err error) {
 	if err := o.validate(); err != nil {
 		return false, err
@@ -134,7 +136,8 @@ func (o *checkFlags) run(cmd *cobra.Command) (passed bool, err error) {
 	return r.OK, errors.Join(err, o.print(cmd, r, r.WriteText))
 }
 
-// collect returns the facts that it has read, even with an error.
+// collect reads the facts for "fairlead check" from the hub, and from the tenant or management cluster if the flags
+// select one. With an error, it returns what it has read so far.
 func (o *checkFlags) collect(ctx context.Context, hub *inspect.Hub, cluster *inspect.Tenant, progress func(string)) (*check.Facts, error) {
 	facts, err := check.CollectHub(ctx, hub, version.String(), progress)
 	if err != nil || !o.hasTenantCluster() {

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// runPre runs "fairlead check --pre". It checks the cluster as a future tenant if a tenant flag selects it, and
+// otherwise as a future hub.
 func (o *checkFlags) runPre(cmd *cobra.Command) (passed bool, err error) {
 	if err := o.checkOutput(); err != nil {
 		return false, err

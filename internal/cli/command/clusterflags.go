@@ -45,7 +45,8 @@ type invocation struct {
 	contacts   map[string]*apiretry.Contact
 }
 
-// addConnection adds the flags to c, whose RunE must be set.
+// addConnection adds the kubeconfig and --timeout flags to c. It also wraps c.RunE, which must already be set, to
+// start the timeout and to explain two common errors: a timeout, and a context that is not a hub.
 func (o *clusterFlags) addConnection(c *cobra.Command) {
 	const unused = "; ignored by commands that need only the hub"
 	f := c.Flags()
@@ -154,6 +155,8 @@ func (i *invocation) reportRetry(server string, err error) {
 	}
 }
 
+// contactWith returns the Contact that all of this command's clients for server share. Retries use it to tell a wrong
+// address from an API server that is restarting.
 func (i *invocation) contactWith(server string) *apiretry.Contact {
 	i.mu.Lock()
 	defer i.mu.Unlock()

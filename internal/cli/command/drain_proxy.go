@@ -46,6 +46,9 @@ The exit code is 0 on success, 1 if the drain was rejected or timed out, and 2 f
 	return withUsageExitCode(c)
 }
 
+// drainProxy runs "fairlead drain proxy". Unless forced, it first checks that a peer can take over. It then sets
+// spec.draining and, with --wait, polls until the proxy has no connections. After a timeout, the result is still
+// Draining and the drain continues.
 func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*drain.ProxyResult, error) {
 	if o.undo && (o.dryRun || o.force) {
 		return nil, errors.New("--undo cannot be used with --dry-run or --force")

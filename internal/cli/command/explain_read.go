@@ -9,8 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// read returns the objects in the Tenant's hub namespace and the name of that namespace. If the tenant
-// cluster is known, it also calls readTenant. If only one of the clusters answers, it returns that part.
+// read loads what an explain command needs about a tenant's object: the Tenant's hub namespace and, through
+// readTenant, the object in the tenant cluster if that is known. It also returns the name of the hub namespace. Many
+// users can reach only one of the two clusters, so it returns what it could read, and records unexpected errors in
+// hub.Failures.
 func (o *tenantFlags) read(
 	ctx context.Context, hub *inspect.Hub, readTenant func(*inspect.Tenant, *inspect.Objects) error,
 ) (*inspect.Objects, string, error) {

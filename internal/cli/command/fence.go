@@ -43,6 +43,8 @@ The command changes nothing if one of the proxies is connected to the hub.`,
 	return withUsageExitCode(c)
 }
 
+// run fences the named proxies, or returns them to service with --undo. Without --force, it fences none of them if
+// one is still connected to the hub and in service.
 func (o *fenceFlags) run(cmd *cobra.Command, names []string) error {
 	if o.undo && o.force {
 		return errors.New("--undo cannot be used with --force")

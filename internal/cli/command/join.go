@@ -137,6 +137,8 @@ A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how 
 	return c
 }
 
+// describeJoin returns the closing message of "fairlead join": whether the cluster joined or its agent was upgraded,
+// and which Services Fairlead now serves.
 func describeJoin(j *install.Joined) string {
 	var result string
 	switch j.PreviousImage {
@@ -197,6 +199,8 @@ func newTokenCommand() *cobra.Command {
 	return c
 }
 
+// newTokenCreateCommand returns "fairlead token create KIND" for a tenant or a proxy. issue creates the join token,
+// which the command prints as a base64-encoded kubeconfig.
 func newTokenCreateCommand(kind, short string, issue func(context.Context, *install.Hub, string, time.Duration) (*install.JoinToken, error)) *cobra.Command {
 	o, ttl := &installFlags{}, time.Duration(0)
 	c := &cobra.Command{

@@ -97,6 +97,7 @@ func (o *migrateFlags) writeClasses(r migrate.Report) error {
 	return os.WriteFile(o.classesFile, text, 0o600) // Headers can hold credentials.
 }
 
+// readObjects loads the input of "fairlead migrate check" from the files in --filename, or else from the cluster.
 func (o *migrateFlags) readObjects(cmd *cobra.Command) (*migrate.Objects, error) {
 	if len(o.filenames) > 0 {
 		return migrate.ReadFiles(o.filenames, cmd.InOrStdin())

@@ -1,5 +1,7 @@
 // Package command defines the commands that fairlead and kubectl-fairlead share. It parses flags
 // and leaves the work to packages such as explain and drain.
+//
+// Start with NewRoot, which lists the commands.
 package command
 
 import (

@@ -41,7 +41,8 @@ func (o *trafficFlags) namesTenant() bool {
 
 func (o *trafficFlags) usesHub() bool { return o.fleet || o.namesTenant() }
 
-// connect returns a client for the agent or the manager, and what the flags and arguments select.
+// connect returns a client for the traffic stream of top and logs, and a selector for the requested objects. The
+// stream comes from the manager with --fleet, --tenant or --hub-namespace, and otherwise from the tenant's agent.
 func (o *trafficFlags) connect(ctx context.Context, args []string) (*stream.Client, telemetry.Selector, error) {
 	if err := o.connection.checkOutput(); err != nil {
 		return nil, telemetry.Selector{}, err
@@ -70,7 +71,8 @@ func (o *trafficFlags) loadConfig() (*rest.Config, string, error) {
 	return o.connection.loadWorkloadCluster()
 }
 
-// show calls run until it has opened its stream, or --timeout ends. An open stream reconnects by itself.
+// show runs top or logs. While the agent or manager is unavailable, it retries until --timeout ends. Once a stream is
+// open, run reconnects by itself and the timeout no longer applies.
 func (o *trafficFlags) show(ctx context.Context, client *stream.Client, run func(context.Context, traffic.Source) error) error {
 	for {
 		err := run(ctx, client)
@@ -85,6 +87,8 @@ func (o *trafficFlags) show(ctx context.Context, client *stream.Client, run func
 	}
 }
 
+// selector converts the KIND/NAME arguments and the namespace and tenant flags of top and logs into a selector.
+// contextNamespace is the kubeconfig's namespace, which is the default only in a tenant cluster.
 func (o *trafficFlags) selector(ctx context.Context, args []string, contextNamespace string) (telemetry.Selector, error) {
 	kind, name, err := traffic.ParseObject(args)
 	if err != nil {

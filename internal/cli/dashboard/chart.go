@@ -97,7 +97,8 @@ type point struct {
 	value float64
 }
 
-// drawCharts draws samples, which are sorted by time. current is nil if the traffic is unknown.
+// drawCharts returns the rate, error and latency charts of a page. samples must be sorted by time. current holds the
+// values for the legends, and is nil if the traffic is unknown.
 func drawCharts(samples []sample, current *telemetry.Rates, now time.Time) []chart {
 	samples = slices.DeleteFunc(slices.Clone(samples), func(s sample) bool {
 		return s.at.After(now) || now.Sub(s.at) > maxWindow
@@ -129,6 +130,8 @@ func (c chartSpec) isDefined(rates telemetry.Rates) bool {
 	return !c.needsRequests || rates.LatencyP99Seconds > 0
 }
 
+// draw builds one chart from the samples: it scales the value axis to their peak, and computes the SVG paths and the
+// legend. current holds the values for the legend, and is nil if the traffic is unknown.
 func (c chartSpec) draw(samples []sample, current *telemetry.Rates, axis timeAxis) chart {
 	defined := slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return !c.isDefined(s.rates) })
 	peak := 0.0

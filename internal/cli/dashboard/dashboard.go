@@ -4,6 +4,8 @@
 //
 // The server renders complete pages, including the charts. A script refreshes the open page by
 // requesting it again.
+//
+// Start with Serve.
 package dashboard
 
 import (
@@ -86,6 +88,9 @@ type content struct {
 	recorder        *recorder
 }
 
+// newHandler returns the dashboard's pages. hub is the URL to show, read loads the hub's objects, and live supplies
+// the traffic. Each page request keeps the traffic stream open and may start a read, so a dashboard that nobody views
+// puts no load on the hub.
 func newHandler(hub string, read readFunc, live *recorder) http.Handler {
 	pages := template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "clip": clip, "percentUsed": percentUsed, "join": strings.Join,
@@ -152,6 +157,8 @@ func protect(next http.Handler) http.Handler {
 // HasData reports whether the hub has been read at least once.
 func (c *content) HasData() bool { return c.snapshot != nil }
 
+// overview fills in the start page: problems, total traffic, the most notable load balancers and Routes, and tables
+// of Tenants, pools and proxies.
 func (c *content) overview(r *http.Request) {
 	q := r.URL.Query()
 	c.Template, c.Title, c.Body = "overview", "Overview", map[string]any{
@@ -186,6 +193,8 @@ func (d *detail) HasWarnings() bool {
 	return slices.ContainsFunc(d.Stages, func(s output.Stage) bool { return s.State == output.Warning })
 }
 
+// detail fills in the page of the LoadBalancer or Route in the URL, with its explanation, a drawing of its traffic
+// path, and its charts.
 func (c *content) detail(r *http.Request) {
 	row := c.byLink[r.URL.Path]
 	if row == nil {

@@ -74,7 +74,8 @@ type recorder struct {
 	objects  []*history // The least recently viewed is first.
 }
 
-// keepStreaming starts the stream if necessary, and keeps it open for idleTimeout.
+// keepStreaming starts the stream if necessary, and keeps it open for idleTimeout. Every page request calls it, so
+// traffic is streamed from the manager only while someone views the dashboard.
 func (r *recorder) keepStreaming() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,6 +110,8 @@ func (r *recorder) stream(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), err, errClosed)
 }
 
+// finish records that the traffic stream has ended, so that the next page request can start a new one. Unless the
+// stream was merely idle, pages show the cause and the restart waits for retryPause.
 func (r *recorder) finish(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -120,6 +123,7 @@ func (r *recorder) finish(cause error) {
 	}
 }
 
+// record stores the latest traffic, and appends it to the histories that the charts draw.
 func (r *recorder) record(t *traffic) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -151,7 +155,8 @@ func (r *recorder) fleetHistory() []sample {
 	return slices.Clone(r.fleet.samples)
 }
 
-// watch returns the history of an object. The first call starts to record it.
+// watch returns the samples for the charts on an object's page. Recording starts with the first call for that object.
+// With maxHistories objects, the least recently viewed one loses its history.
 func (r *recorder) watch(object telemetry.Object) []sample {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -61,6 +61,8 @@ func (s *source) get() (_ *snapshot, warning string) {
 	return s.last, warning
 }
 
+// refresh reads the hub and wakes the requests that wait in get. A failed read keeps the previous snapshot. The pause
+// before the next read grows with the duration of a read, to limit the load on a large hub.
 func (s *source) refresh() {
 	objects, err := s.read()
 	var next *snapshot

@@ -27,6 +27,8 @@ type traffic struct {
 	missing  []string
 }
 
+// newTraffic indexes one snapshot from the manager's traffic stream by object and by proxy, for lookups while a page
+// is rendered.
 func newTraffic(s telemetry.Snapshot) *traffic {
 	t := &traffic{
 		// The hub's clock can differ, and the monotonic clock stops while a laptop sleeps.
@@ -95,6 +97,7 @@ type rankedRow struct {
 	errorLevel, rateLevel int
 }
 
+// rankRow pairs a LoadBalancer or Route with its current traffic, and computes the keys by which rank sorts it.
 func (t *traffic) rankRow(r *row) rankedRow {
 	ranked := rankedRow{Row: r, urgency: servingWell}
 	if r.NotCounted == "" {
@@ -136,7 +139,8 @@ func (t *traffic) rank(rows []*row) []rankedRow {
 	return ranked
 }
 
-// top returns the first rows that have traffic. Of the Routes of one object, it includes only one.
+// top returns up to limit rows for the overview, in the order of rank and without the idle ones. Routes that were
+// generated from one tenant object show the same traffic, so only one of them is included.
 func (t *traffic) top(rows []*row, limit int) []rankedRow {
 	var top []rankedRow
 	listed := map[telemetry.Object]bool{}

@@ -57,6 +57,8 @@ const (
 // listPaths maps the kinds that have a page to the first segment of its path.
 var listPaths = map[string]string{"LoadBalancer": "loadbalancers", "Route": "routes", "Proxy": "proxies"}
 
+// newSnapshot prepares everything that pages need from one read of the hub: the status overview, and a searchable row
+// for each LoadBalancer and Route, sorted with the most severe state first.
 func newSnapshot(o *inspect.Objects) *snapshot {
 	s := &snapshot{Overview: status.Summarize(o), Objects: o, ReadAt: time.Now(), rows: map[string][]*row{}, byLink: map[string]*row{}}
 	s.announced = announcedAddresses(o)
@@ -86,7 +88,8 @@ func newSnapshot(o *inspect.Objects) *snapshot {
 	return s
 }
 
-// uncountedObjects returns the values of row.NotCounted.
+// uncountedObjects returns the LoadBalancers and Routes that have no traffic figures, each with the explanation that
+// its page shows instead.
 func uncountedObjects(o *inspect.Objects) map[lb.ObjectRef]string {
 	reasons := map[lb.ObjectRef]string{}
 	for _, l := range o.LoadBalancers {
@@ -114,6 +117,8 @@ func carriesOnlyRoutes(l *clusterv1.LoadBalancer) bool {
 	return len(l.Spec.Ports) > 0
 }
 
+// announcedAddresses returns the sorted load balancer addresses for which each proxy answers ARP or NDP, keyed by
+// proxy name.
 func announcedAddresses(o *inspect.Objects) map[string][]string {
 	byProxy := map[string][]string{}
 	for _, l := range o.LoadBalancers {
@@ -217,7 +222,7 @@ const (
 	maxHops = 10
 )
 
-// drawing is a explain.Path laid out as three vertically centered columns.
+// drawing is an explain.Path laid out as three vertically centered columns.
 type drawing struct {
 	explain.Path
 	Height  int
@@ -230,6 +235,8 @@ type edge struct {
 	State output.State
 }
 
+// draw lays out the traffic path of a load balancer or Route for its page: columns of addresses, proxies and
+// targets, with a line between each pair of boxes in neighboring columns.
 func draw(p *explain.Path) *drawing {
 	noTargets := "No targets"
 	if len(p.Addresses) == 0 {
@@ -250,6 +257,8 @@ func draw(p *explain.Path) *drawing {
 	return d
 }
 
+// edgeState returns the state that colors the line between two hops of a traffic path. The line is Skipped if the
+// first hop does not work, and OK if the second is a target that fails only on other proxies.
 func edgeState(from, to *explain.Hop) output.State {
 	switch {
 	case from.State != output.OK && from.State != output.Warning:
@@ -260,7 +269,8 @@ func edgeState(from, to *explain.Hop) output.State {
 	return to.State
 }
 
-// column returns 1 to maxHops hops. The last one stands for those that do not fit.
+// column fits hops into one column of the traffic path drawing. If there are more than maxHops, the last box
+// summarizes the rest. If there are none, a single box shows ifEmpty.
 func column(hops []explain.Hop, ifEmpty string) []explain.Hop {
 	if len(hops) == 0 {
 		return []explain.Hop{{Name: ifEmpty, State: output.Skipped}}

@@ -1,5 +1,8 @@
 // Package drain implements "fairlead drain". Plan computes the effect of a drain, Apply starts it,
 // and Result.Wait follows its progress.
+//
+// Draining stops new connections to a Node or another target before maintenance, and lets the open ones finish.
+// proxy.go does the same for a proxy, and fence.go takes a lost proxy out of service.
 package drain
 
 import (
@@ -194,6 +197,8 @@ func hasCurrentStatus(g *v1alpha1.TargetGroup) bool {
 	return inspect.CurrentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation) != nil
 }
 
+// formatDrainTimeout formats LoadBalancerLine.DrainTimeout for the text output, where "" is unknown and zero is
+// unlimited.
 func formatDrainTimeout(s string) string {
 	d, err := time.ParseDuration(s)
 	switch {

@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// CheckUnreachable fails if one of the named proxies may be connected and in service. Users copy the
-// names from messages, which can be older than a proxy's return.
+// CheckUnreachable is the safety check before fencing. It fails if one of the named proxies may be connected and in
+// service, because fencing would stop its traffic. Users copy the names from messages, and a proxy may have returned
+// since.
 func CheckUnreachable(ctx context.Context, read ProxyReader, names []string) error {
 	o, err := read(ctx)
 	if err != nil {

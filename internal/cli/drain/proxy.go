@@ -114,7 +114,9 @@ func WaitForTakeover(ctx context.Context, read ProxyReader, name string, onWait 
 	}
 }
 
-// rejectWithoutRelay rejects a new drain unless both the proxy and those that take over can relay.
+// rejectWithoutRelay rejects a new drain that would reset open connections. After an address moves, its new owner
+// relays the packets of older connections to the drained proxy, which needs kernel support on that proxy and on its
+// peers. A proxy that gets traffic only from external load balancers needs no relay.
 func (d *ProxyResult) rejectWithoutRelay(o *inspect.Objects) {
 	p := o.Proxy(d.Proxy)
 	onlyExternal := p.ExternalTraffic() != v1alpha1.ExternalNone && d.Addresses == 0
@@ -145,6 +147,9 @@ func isPeerInService(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
 	return !other.Spec.Draining && !inspect.ProxyView(o, other).OutOfService
 }
 
+// canTakeOver reports whether other could receive the traffic of p if p were drained. It must be a healthy peer that
+// attracts traffic in the same way as p: from external load balancers, by BGP, or on the subnets of p. p must have an
+// announcement status.
 func canTakeOver(o *inspect.Objects, p, other *v1alpha1.Proxy) bool {
 	state, _, _ := inspect.ProxyState(o, inspect.ProxyView(o, other))
 	a := other.Status.Announcement

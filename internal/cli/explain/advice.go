@@ -16,7 +16,8 @@ const backendTLSAdvice = "If a route uses TLS to its backend, a failed handshake
 
 const ejectionAdvice = "If a proxy has ejected a Pod, read that Pod's logs. It may be crashing, overloaded or closing connections."
 
-// collectAdvice returns the advice for all reasons that stages show, without duplicates.
+// collectAdvice returns the troubleshooting steps that are printed below an explanation, for each condition reason in
+// the stages or their evidence. It omits duplicates.
 func collectAdvice(stages []output.Stage) []string {
 	var all []string
 	advise := adviceFor
@@ -41,7 +42,8 @@ func collectAdvice(stages []output.Stage) []string {
 	return all
 }
 
-// tunnelAdviceFor replaces the advice about routes, Nodes and direct forwarding, which a tunnel does not use.
+// tunnelAdviceFor is adviceFor for a tenant with a tunnel. It omits the steps about network routes, Nodes and direct
+// forwarding, which a tunnel does not use.
 func tunnelAdviceFor(reason string) []string {
 	switch reason {
 	case clusterv1.ReasonConnectionsFailing:
@@ -54,7 +56,8 @@ func tunnelAdviceFor(reason string) []string {
 	return adviceFor(reason)
 }
 
-// adviceFor returns the steps for a reason that do not fit in a condition.
+// adviceFor returns the troubleshooting steps for a condition reason, or nil. They are too long for the condition's
+// message, so only "fairlead explain" shows them.
 func adviceFor(reason string) []string {
 	const (
 		policies = "NetworkPolicies must allow the source that Pods see: a connector with a tunnel, " +

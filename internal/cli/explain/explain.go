@@ -1,5 +1,9 @@
 // Package explain implements "fairlead explain", which checks each stage that an object needs to
 // serve traffic. It also traces the paths that the dashboard draws.
+//
+// Start with Service in explain.go. Each such function turns inspect.Objects into an Explanation: a list of stages,
+// such as "accepted", "address" and "targets". A stage is one line of the output, and its evidence is the details
+// below that line. The first failing stage carries the suggested fix.
 package explain
 
 import (
@@ -122,6 +126,8 @@ func findService(o *inspect.Objects, key types.NamespacedName) *corev1.Service {
 	return nil
 }
 
+// serviceStage checks that the Service exists in the tenant cluster, and that its type and class ask for a Fairlead
+// load balancer. It is the first stage of "fairlead explain service".
 func serviceStage(o *inspect.Objects, key types.NamespacedName) output.Stage {
 	r := output.Stage{Name: "service", State: output.Broken}
 	s := findService(o, key)
@@ -309,6 +315,8 @@ func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	return r
 }
 
+// addressStage reports the addresses of l. If allocation has not succeeded, it adds the usage of the AddressPools. It
+// also detects an address in the status that no Address object allocates to l.
 func addressStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "address", State: output.OK}
 	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)

@@ -38,6 +38,8 @@ func ListenerSet(o *inspect.Objects, namespace string, key types.NamespacedName)
 	return e
 }
 
+// gatewayStages checks a Gateway and its RoutePolicies in the tenant cluster, and then its Tenant and LoadBalancer in
+// the hub. namespace is the Tenant's namespace in the hub.
 func gatewayStages(o *inspect.Objects, namespace string, key types.NamespacedName) (stages []output.Stage) {
 	if len(o.Gateways) == 0 {
 		stages = append(stages, unreadObjectStage(inspect.KindGateway, key, o.Gateways != nil))
@@ -52,6 +54,8 @@ func gatewayStages(o *inspect.Objects, namespace string, key types.NamespacedNam
 	return append(stages, gatewayLoadBalancerStages(o, namespace, key)...)
 }
 
+// gatewayLoadBalancerStages diagnoses the LoadBalancer that the agent created in the hub for a Gateway, or reports
+// that it is missing.
 func gatewayLoadBalancerStages(o *inspect.Objects, namespace string, key types.NamespacedName) []output.Stage {
 	origin := v1alpha1.NewOrigin(v1alpha1.OriginGateway, key)
 	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool {
@@ -150,7 +154,8 @@ func newGatewayAPIExplanation(o *inspect.Objects, namespace, kind string, key ty
 	return e
 }
 
-// unreadObjectStage stands for an object that is missing, or whose cluster was not queried.
+// unreadObjectStage returns the stage for a Gateway API object that the command does not have. The stage is Broken if
+// the tenant cluster was queried and lacks the object, and Skipped if it was not queried.
 func unreadObjectStage(kind string, key types.NamespacedName, queried bool) output.Stage {
 	s := output.Stage{Name: strings.ToLower(kind), State: output.Skipped}
 	if !queried {
@@ -184,6 +189,8 @@ func gatewayStage(g *gwv1.Gateway, key types.NamespacedName) output.Stage {
 	return s
 }
 
+// listenerSetStage reports the conditions of a ListenerSet, which adds listeners to a Gateway. A failing listener is
+// only a warning, because it does not affect the others.
 func listenerSetStage(set *gwv1.ListenerSet, key types.NamespacedName) output.Stage {
 	s := output.Stage{
 		Name:    "listeners",
@@ -281,7 +288,8 @@ func requireConditions(s *output.Stage, list []metav1.Condition, generation int6
 	}
 }
 
-// warnOfDegradation takes a true condition. The agent gives Programmed a message only to report a warning.
+// warnOfDegradation adds a warning to s if c, which must be true, is a Programmed condition with a message. The agent
+// sets that message only if the object is served with a problem.
 func warnOfDegradation(s *output.Stage, c *metav1.Condition) {
 	if c.Reason != clusterv1.ReasonProgrammed || c.Message == "" {
 		return

@@ -31,6 +31,8 @@ type servedRoute struct {
 // budgetKey identifies the Routes that share a budget. Either pool or class is set.
 type budgetKey struct{ namespace, pool, class string }
 
+// newRouteModel repeats the proxies' translation and budget admission for the Routes of the namespaces. An
+// explanation can then show the rules that are served, which can differ from those in a Route's spec.
 func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 	m := &routeModel{
 		objects:  o,
@@ -75,6 +77,8 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 	return m
 }
 
+// admit decides, as a proxy would, which of a tenant's Routes fit its memory budget, and records each result in
+// m.routes. The routes must share one budget.
 func (m *routeModel) admit(namespace string, routes []*v1alpha1.Route) {
 	admission := budget.NewAdmission()
 	admission.SetLimit(translate.RouteMemory(m.objects.TenantOf(namespace)))
@@ -138,7 +142,8 @@ func (m *routeModel) mergedHosts(r *v1alpha1.Route, listener lb.ListenerID, name
 	return hosts
 }
 
-// isHidden reports whether other Routes get all requests for hostname on the LoadBalancer of r.
+// isHidden reports whether other Routes get all requests for hostname on the LoadBalancer of r. The explanation of a
+// hostname omits a wildcard Route in that case.
 func (m *routeModel) isHidden(r *v1alpha1.Route, hostname string) bool {
 	hosts := m.mergedHosts(r, lb.ListenerID{}, hostname)
 	for _, host := range hosts {

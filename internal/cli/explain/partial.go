@@ -21,7 +21,8 @@ const (
 	requestsStageName = "requests"
 )
 
-// AddFailures records the requests that failed while the objects were read.
+// AddFailures records the requests that failed while the objects were read. It adds a failing stage, so that an
+// incomplete explanation is not mistaken for a healthy one.
 func (e *Explanation) AddFailures(failures []error) {
 	s := output.Stage{
 		Name:    requestsStageName,
@@ -53,7 +54,8 @@ func (e *Explanation) withoutHub(o *inspect.Objects, stages ...output.Stage) Exp
 	return *e
 }
 
-// reportedServiceStage shows what the agent reported on a Service, which may be nil.
+// reportedServiceStage derives a stage from the Programmed condition that the agent set on svc, which may be nil. It
+// replaces the hub's stages if only the tenant cluster was read.
 func reportedServiceStage(svc *corev1.Service) output.Stage {
 	s := output.Stage{Name: "programmed", State: output.Skipped}
 	if svc == nil {
@@ -83,7 +85,8 @@ func reportedServiceStage(svc *corev1.Service) output.Stage {
 	return s
 }
 
-// publishedLoadBalancer returns the addresses, ports and source ranges that a Service shows.
+// publishedLoadBalancer builds a stand-in LoadBalancer from the addresses, ports and source ranges of a Service. It
+// lets a user without access to the hub see and test the Service's addresses.
 func publishedLoadBalancer(svc *corev1.Service) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{}
 	l.Spec.SourceRanges = svc.Spec.LoadBalancerSourceRanges

@@ -135,6 +135,8 @@ func proxyHops(o *inspect.Objects, l *clusterv1.LoadBalancer) (hops []Hop) {
 	return hops
 }
 
+// targetHops returns the targets of l for the dashboard's drawing of its traffic path. It uses the proxies' health
+// check results if the user can read them, and otherwise the TargetGroups.
 func targetHops(o *inspect.Objects, l *clusterv1.LoadBalancer) (hops []Hop) {
 	health := o.BackendOf(l).Health
 	if health != translate.HealthFromProxies || !o.CanEvaluateTargets() {

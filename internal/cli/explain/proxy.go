@@ -48,6 +48,8 @@ func Proxy(o *inspect.Objects, name string) Explanation {
 	return e
 }
 
+// registeredStage describes the pool, zone, data plane and version of a proxy. It warns if no LoadBalancerClass uses
+// the pool, because the proxy then has nothing to serve.
 func registeredStage(o *inspect.Objects, p *v1alpha1.Proxy) output.Stage {
 	r := output.Stage{Name: "registered", State: output.OK, Message: "pool " + p.Spec.Pool}
 	if p.Spec.Zone != "" {

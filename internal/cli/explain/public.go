@@ -44,7 +44,8 @@ func PublicHostname(o *inspect.Objects, name string) Explanation {
 	return e
 }
 
-// allocatedBehind returns the allocated address that has a public IP address or hostname.
+// allocatedBehind returns the pool address to which a public IP address or hostname leads, through NAT or an external
+// load balancer. It returns false if no Address lists that public name.
 func allocatedBehind(o *inspect.Objects, public string) (netip.Addr, bool) {
 	matches := func(p v1alpha1.PublicAddress) bool { return p.IP == public || p.Hostname == public }
 	for _, x := range o.Addresses {
@@ -56,7 +57,8 @@ func allocatedBehind(o *inspect.Objects, public string) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// privateAddress returns the pool's address behind a, or else a.
+// privateAddress maps a public IP address, which users know, to the pool address that NAT or an external load
+// balancer forwards it to. It returns a unchanged if no mapping is known.
 func privateAddress(o *inspect.Objects, a netip.Addr) netip.Addr {
 	if o.IsForbidden("addresses") {
 		return a

@@ -62,8 +62,8 @@ type EventLine struct {
 	LastSeen metav1.Time `json:"lastSeen"`
 }
 
-// conclude sets e.Served to true if no stage of the explanation is failing. If several are failing,
-// only the first one keeps its suggested fix.
+// conclude derives the summary fields of e (Served, Degraded, Partial and Advice) from its stages. Call it after
+// adding stages. Only the first failing stage keeps its fix, because later failures often follow from it.
 func (e *Explanation) conclude() {
 	e.Advice = collectAdvice(e.Stages)
 	e.Served = true

@@ -60,8 +60,9 @@ func Ingress(o *inspect.Objects, namespace string, key types.NamespacedName) Exp
 	return e
 }
 
-// withUnusableClass inserts the agent's refusal of the IngressClass before the first failure. The hub sees only
-// a Route that is missing or serves nothing.
+// withUnusableClass adds the real cause to the explanation of an Ingress whose IngressClass the agent refused. The
+// hub shows only a Route that is missing or serves nothing, so the cause comes from the Ingress's events. The new
+// stage precedes the first failure. It is omitted if the Ingress was programmed after the refusal.
 func withUnusableClass(stages []output.Stage, events []EventLine) []output.Stage {
 	first := slices.IndexFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() })
 	refusal := latestEvent(events, feedback.ReasonInvalidIngressClass)
@@ -72,8 +73,9 @@ func withUnusableClass(stages []output.Stage, events []EventLine) []output.Stage
 	return slices.Insert(stages, first, output.Stage{Name: "class", State: output.Broken, Reason: refusal.Reason, Message: refusal.Message})
 }
 
-// withRefusedEndpoints inserts the agent's refusal of endpoints before the failure that it explains. The hub
-// sees only the symptom. That stage stays, because an event can be out of date.
+// withRefusedEndpoints adds the real cause to the explanation of an Ingress whose endpoints the agent refused. The
+// hub shows only missing or unreachable targets, so the cause comes from the Ingress's events. The new stage precedes
+// that failure, which stays because an event can be out of date.
 func withRefusedEndpoints(stages []output.Stage, events []EventLine) []output.Stage {
 	symptoms := []string{clusterv1.ReasonTargetsUnreachable, clusterv1.ReasonNoTargets}
 	first := slices.IndexFunc(stages, func(s output.Stage) bool { return s.State.IsFailing() })

@@ -91,6 +91,8 @@ func policyStage(p *policyv1.RoutePolicy, targets []string) output.Stage {
 	return s
 }
 
+// describePolicy summarizes the settings of a RoutePolicy for one line of an explanation, such as "allows only
+// 10.0.0.0/8, compression".
 func describePolicy(spec *policyv1.RoutePolicySpec) string {
 	var settings []string
 	if ranges := spec.AllowedSourceRanges; len(ranges) > 0 {

@@ -62,7 +62,8 @@ func (m *routeModel) rulesStage(r *v1alpha1.Route, hostname string) (output.Stag
 	return s, used
 }
 
-// unservedRules starts the rules stage with what the budget or the translation removed from r.
+// unservedRules returns the initial "rules" stage of r, which lists what proxies do not serve: the reason why the
+// tenant's budget rejects or reduces r, or else the hostnames that translation dropped.
 func (m *routeModel) unservedRules(r *v1alpha1.Route, hostname string) output.Stage {
 	s, served := output.Stage{Name: "rules"}, m.routes[r]
 	if cause := cmp.Or(served.Rejection, served.Warning); cause != "" {
@@ -88,8 +89,9 @@ func (m *routeModel) unservedRules(r *v1alpha1.Route, hostname string) output.St
 	return s
 }
 
-// mergedStages lists the rules that the hosts of r gain or that change when the proxies merge the tenant's
-// Routes, such as those of a wildcard. It returns nil if there are none.
+// mergedStages shows how other Routes affect the hostnames of r. Proxies merge a tenant's Routes for each host, so a
+// request can meet rules that r does not have, such as those of a wildcard host. The stage lists the added and
+// changed rules. The result is nil if there are none.
 func (m *routeModel) mergedStages(r *v1alpha1.Route, hostname string) []output.Stage {
 	hosts := m.virtualHosts(r, hostname)
 	describe := func(h lb.VirtualHost, rule *lb.Rule, features lb.Features) string {

@@ -110,7 +110,8 @@ func anyProxyHasTarget(o *inspect.Objects, l *clusterv1.LoadBalancer, targets []
 	return false
 }
 
-// splitEvidence describes each weighted backend of each frontend.
+// splitEvidence describes the weight, priority and targets of each backend of the ports that split their connections
+// between several backends. It warns of a backend that has a weight but no targets.
 func splitEvidence(s *lb.Snapshot) (out []output.Evidence) {
 	for _, f := range s.Frontends {
 		for i, share := range f.Split {
@@ -130,8 +131,9 @@ func splitEvidence(s *lb.Snapshot) (out []output.Evidence) {
 	return out
 }
 
-// excuseNodesWithoutPods marks the Nodes that fail a Service's own health check as Skipped, provided
-// that another target works.
+// excuseNodesWithoutPods marks the Nodes that fail a Service's own health check as Skipped instead of Broken,
+// provided that another target works. With externalTrafficPolicy: Local, a Node without a ready Pod of the Service is
+// expected to fail that check.
 func excuseNodesWithoutPods(l *clusterv1.LoadBalancer, targets []inspect.EvaluatedTarget) {
 	if !translate.ForService(l) || l.Spec.HealthCheck == nil || !slices.ContainsFunc(targets, func(m inspect.EvaluatedTarget) bool { return m.State == output.OK }) {
 		return

@@ -156,6 +156,8 @@ func (c *Connection) try(ctx context.Context) error {
 	return err
 }
 
+// connectFix suggests what to check after the test connection of "fairlead explain service" to address failed with
+// err.
 func connectFix(l *clusterv1.LoadBalancer, address string, err error) string {
 	host, _, _ := net.SplitHostPort(address)
 	fix := fmt.Sprintf("Check firewalls, and that this host has a route to the subnet of %[1]s. If the class does not announce addresses, add a route such as `ip route add %[1]s via PROXY_IP`.", host)
@@ -182,7 +184,9 @@ func localSubnets() (subnets []netip.Prefix) {
 	return subnets
 }
 
-// repliesBypassRouter reports whether one of the subnets contains a proxy of l, but no address of l.
+// repliesBypassRouter detects asymmetric routing between this host, which has the given subnets, and l. If a proxy of
+// l is on one of the subnets but no address of l is, requests pass a router while replies do not. A stateful router
+// then drops the connection after the handshake.
 func repliesBypassRouter(o *inspect.Objects, l *clusterv1.LoadBalancer, subnets []netip.Prefix) bool {
 	_, class := o.ClassOf(l)
 	if class == nil || class.Spec.Proxy == nil || translate.AnnounceMode(class) == lb.AnnounceLayer2 || len(publicEvidenceOf(o, l)) > 0 {

@@ -44,6 +44,8 @@ func LoadBalancerOf(namespace string, key types.NamespacedName) types.Namespaced
 	return types.NamespacedName{Namespace: namespace, Name: hubname.For(key)}
 }
 
+// readEvents adds the events of one object to o, for "fairlead explain". If the user may not list them through either
+// API group, it records the kind in o.EventsForbidden instead of failing.
 func readEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName, o *Objects) error {
 	events := &eventsv1.EventList{}
 	err := c.List(ctx, events, eventListOptions("regarding", kind, key)...)

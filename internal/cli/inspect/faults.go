@@ -73,6 +73,8 @@ func (h *ProxyHealth) fails(namespace, name string) bool {
 	return slices.ContainsFunc(h.Failures, func(f proxystate.Failure) bool { return f.Namespace == namespace && f.LoadBalancer == name })
 }
 
+// add records another fault of the proxy. The first fault sets the reason. Later ones extend the message and the fix,
+// and can worsen the state.
 func (h *ProxyHealth) add(s output.Stage) {
 	if h.State == output.OK {
 		h.Stage = s
@@ -83,6 +85,8 @@ func (h *ProxyHealth) add(s output.Stage) {
 	h.Fix = strings.TrimSpace(h.Fix + " " + s.Fix)
 }
 
+// addAnnouncement records a fault if the proxy's Announcing condition is not true. Missing heartbeats are not this
+// proxy's fault if a peer is down.
 func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*proxystate.Proxy) {
 	c := CurrentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0)
 	if c == nil || c.Status == metav1.ConditionTrue {
@@ -101,7 +105,8 @@ func (h *ProxyHealth) addAnnouncement(p *v1alpha1.Proxy, pool []*proxystate.Prox
 	}
 }
 
-// addOutdone reports the external load balancers that the proxy leaves, as addAnnouncement does for announced addresses.
+// addOutdone records a fault if the proxy has yielded the traffic of external load balancers, such as a cloud's, to
+// peers that can serve it better. addAnnouncement covers the addresses that the proxy announces itself.
 func (h *ProxyHealth) addOutdone(v *proxystate.Proxy, pool []*proxystate.Proxy) {
 	addresses := v.OutdoneAddresses(pool)
 	if len(addresses) == 0 || h.State == output.Broken {
@@ -121,7 +126,9 @@ func (h *ProxyHealth) addOutdone(v *proxystate.Proxy, pool []*proxystate.Proxy) 
 	h.affectsAll = true
 }
 
-// addFailures describes one example of each reason.
+// addFailures records the LoadBalancers whose connections fail because of this proxy. The message gets one example
+// for each reason. A very recent failure that the targets may have caused is skipped, because the peers may be about
+// to report it too.
 func (h *ProxyHealth) addFailures(o *Objects, failures []proxystate.Failure) {
 	described := map[string]bool{}
 	for _, f := range failures {
@@ -145,7 +152,9 @@ func awaitsOtherProxies(l *clusterv1.LoadBalancer, now time.Time) bool {
 	return degraded != nil && degraded.Status == metav1.ConditionTrue && now.Sub(degraded.LastTransitionTime.Time) < reportSpread
 }
 
-// addCutOff uses the health checks, which also cover the backends of Routes.
+// addCutOff records the TargetGroups in which this proxy has no healthy target although a peer has one, which
+// suggests a network fault. It uses health check results, so it also covers the backends of Routes. It adds no
+// message if failed connections are already recorded.
 func (h *ProxyHealth) addCutOff(o *Objects, v *proxystate.Proxy, pool []*proxystate.Proxy) {
 	var names []string
 	for _, g := range o.TargetGroups {
@@ -166,6 +175,8 @@ func (h *ProxyHealth) addCutOff(o *Objects, v *proxystate.Proxy, pool []*proxyst
 	})
 }
 
+// isCutOff reports whether all targets of g that are not draining fail their health check on proxy v, while a peer
+// finds one of them healthy. The likely cause is then the network path from v, not the targets.
 func isCutOff(v *proxystate.Proxy, pool []*proxystate.Proxy, g *v1alpha1.TargetGroup) bool {
 	states := TargetStates(v, g)
 	var failing []string

@@ -32,8 +32,8 @@ func FailsGroupCheck(o *Objects, namespace string, m *v1alpha1.ReportedTarget) b
 	return i < 0 || translate.AppliesToTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
 }
 
-// SnapshotOf returns the configuration that a proxy would build for l alone, or nil if the class
-// does not use proxies.
+// SnapshotOf returns the configuration that a proxy would build for l alone, or nil if the class does not use
+// proxies. Commands use it to learn the targets and health checks of l without asking a proxy.
 func SnapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 	_, class := o.ClassOf(l)
 	if class == nil || class.Spec.Proxy == nil {
@@ -69,7 +69,8 @@ func SnapshotTargets(s *lb.Snapshot) []lb.Target {
 	return out
 }
 
-// HealthCheckNames returns the distinct health checks of all frontends in s.
+// HealthCheckNames returns the distinct health checks of all frontends in s, in the form that ProxyReports use.
+// Callers use the names to pick the results that concern one LoadBalancer.
 func HealthCheckNames(s *lb.Snapshot) []string {
 	var out []string
 	for _, f := range s.Frontends {
@@ -180,7 +181,8 @@ func evaluateDNSTarget(proxies []*proxystate.Proxy, namespace string, a lb.Unres
 	return j
 }
 
-// inactiveSince returns the transition time in a target's status, or nil if the target is active.
+// inactiveSince returns the time at which target m entered its current state, such as unhealthy or draining. It
+// returns nil for an active target, which has no entry in its TargetGroup's status.
 func inactiveSince(o *Objects, namespace string, m *lb.Target) *metav1.Time {
 	for _, g := range o.TargetGroups {
 		if g.Namespace != namespace || string(g.UID) != m.GroupUID {

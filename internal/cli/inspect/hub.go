@@ -72,6 +72,8 @@ type clockTransport struct {
 	clock *clock
 }
 
+// RoundTrip sends the request, and estimates from the response's Date header how far the hub's clock is from the
+// local one.
 func (d *clockTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := d.next.RoundTrip(r)
 	if err == nil {
@@ -316,8 +318,9 @@ func (h *Hub) NamespaceOfCluster(ctx context.Context, cluster client.Reader) (st
 	return bound[0].NamespaceName(), nil
 }
 
-// PauseReason returns a reason if a Machine or its Cluster is paused or in a clusterctl move, and
-// "" otherwise. It stores the result for each Cluster in cache.
+// PauseReason returns a reason if a Machine or its Cluster is paused or in a clusterctl move, and "" otherwise. It
+// stores the result for each Cluster in cache. The drain and cleanup commands check this first, because Fairlead's
+// controllers leave such Machines alone.
 func (h *Hub) PauseReason(ctx context.Context, u *unstructured.Unstructured, cache map[types.NamespacedName]string) (string, error) {
 	m := machines.Read(u)
 	if reason := m.PauseReason(); reason != "" {

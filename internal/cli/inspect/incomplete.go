@@ -10,7 +10,8 @@ func isEssential(resource string) bool {
 	return resource == "loadbalancers" || resource == "routes" || resource == "targetgroups"
 }
 
-// tolerate returns err, unless h is Partial and records it.
+// tolerate handles the error of a read that a command can do without. If h.Partial is set, it records err in
+// h.Failures and returns nil, so that the command can print an incomplete result. Otherwise it returns err.
 func (h *Hub) tolerate(err error) error {
 	if err == nil || !h.Partial {
 		return err
@@ -21,7 +22,8 @@ func (h *Hub) tolerate(err error) error {
 	return nil
 }
 
-// readObjects reads the common objects and those of a namespace.
+// readObjects reads the cluster-wide objects into o, and the LoadBalancers, Routes and TargetGroups of a namespace.
+// An empty namespace selects all.
 func (h *Hub) readObjects(ctx context.Context, o *Objects, namespace string) error {
 	steps := []func() error{
 		func() error { return h.readCommon(ctx, o) },
@@ -57,7 +59,8 @@ func (o *Objects) HasTenantObject() bool {
 	return len(o.Services)+len(o.Ingresses)+len(o.Gateways)+len(o.ListenerSets)+len(o.GatewayRoutes)+len(o.Nodes) > 0
 }
 
-// AddTenantObjects adds what the methods of Tenant have read into other.
+// AddTenantObjects copies the objects and events that were read from a tenant cluster from other into o, so that one
+// Objects describes both the hub and that cluster.
 func (o *Objects) AddTenantObjects(other *Objects) {
 	o.Services = other.Services
 	o.Ingresses = other.Ingresses

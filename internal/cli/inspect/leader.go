@@ -50,8 +50,8 @@ func ManagerWatches(o *Objects) (string, bool) {
 // ErrLeaseForbidden means that the user cannot read a leader Lease.
 var ErrLeaseForbidden = errors.New("permission denied")
 
-// DescribeLeader describes the holder of the named Lease. It returns "" if the Lease is missing,
-// released or expired.
+// DescribeLeader describes the holder of the named Lease. It returns "" if the Lease is missing, released or expired.
+// The cleanup command uses it to detect a running manager or agent, which would revert the cleanup.
 func (h *Hub) DescribeLeader(ctx context.Context, name string) (string, error) {
 	lease, by := &coordinationv1.Lease{}, strings.TrimPrefix(name, "fairlead-")
 	switch err := h.Client.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, lease); {

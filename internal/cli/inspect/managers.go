@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ManagerPlacement returns a finding and true if a manager has no Node, or all needlessly share one.
+// ManagerPlacement warns that the manager's replicas would not survive a failure. It returns a finding and true if a
+// manager Pod is unschedulable, or if all replicas run on one Node although another Node could run one.
 func ManagerPlacement(o *Objects) (output.Stage, bool) {
 	if o.UnschedulableManager != "" && o.SharedManagerNode == "" {
 		return output.Stage{
@@ -76,8 +77,9 @@ func colocatedReplica(pods []corev1.Pod) *corev1.Pod {
 	return &running[0]
 }
 
-// canMoveTo reports whether node is another Node that accepts pod. A Node that is not ready has a
-// taint. A required node affinity counts as a deliberate placement.
+// canMoveTo reports whether the scheduler could place pod on node instead of its current Node. If so, managers that
+// share a Node are worth reporting. Readiness is covered by the taints. A Pod with a required node affinity counts as
+// placed deliberately, so the result is false.
 func canMoveTo(pod *corev1.Pod, node *corev1.Node) bool {
 	if a := pod.Spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
 		return false

@@ -1,5 +1,8 @@
 // Package inspect reads a hub or tenant cluster into Objects, and derives the state of proxies,
 // targets and Routes that several commands report. It modifies no objects.
+//
+// Start with Objects, and with Hub.ReadAll, which fills it. A user may lack permission for some kinds, so the readers
+// record those in Objects.Forbidden and the commands report what they can.
 package inspect
 
 import (

@@ -36,7 +36,8 @@ func HostnamesOf(r *v1alpha1.Route) (names []string) {
 	return names
 }
 
-// RouteCondition summarizes the conditions of r. They include the state of its LoadBalancer.
+// RouteCondition reduces the Programmed and Degraded conditions of r to the one state that status, explain and the
+// dashboard show. The conditions also reflect the state of the Route's LoadBalancer.
 func RouteCondition(r *v1alpha1.Route) output.Stage {
 	s := output.Stage{Name: "programmed", State: output.Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", r.Generation)}
 	programmed := CurrentCondition(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)

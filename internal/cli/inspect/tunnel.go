@@ -57,7 +57,8 @@ func TunnelStage(o *Objects, t *v1alpha1.Tenant) (output.Stage, bool) {
 	return s, true
 }
 
-// isStillRouted reports whether a namespace has targets, and none of them depends on the tunnel.
+// isStillRouted reports whether a tenant's namespace has targets, and proxies reach all of them without the tunnel. A
+// disconnected tunnel then interrupts no traffic.
 func isStillRouted(o *Objects, namespace string) bool {
 	hasTargets := func(g *v1alpha1.TargetGroup) bool { return g.Namespace == namespace && len(g.Spec.Targets) > 0 }
 	return slices.ContainsFunc(o.TargetGroups, hasTargets) && !o.UsesTunnel(namespace)

@@ -21,7 +21,8 @@ func (o *Objects) HubVersion() string {
 // because a tenant can claim any version.
 type UnsupportedVersion struct{ Object, Message, Fix string }
 
-// UnsupportedVersions returns all violations, sorted by object.
+// UnsupportedVersions returns the proxies and agents whose version the skew policy does not allow with the hub's
+// version, sorted by object.
 func UnsupportedVersions(o *Objects) (found []UnsupportedVersion) {
 	hub := o.HubVersion()
 	for _, p := range o.Proxies {

@@ -10,7 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// validateRoute returns what the proxies would refuse in the Route of c, and adds that Route to the budget.
+// validateRoute runs the proxies' validation on the Route that the agent would create for Ingress c, and returns what
+// they would refuse. It also registers the Route for checkBudget.
 func (h *hostCheck) validateRoute(c *candidate, preview ingressnginx.Preview) (findings []Finding) {
 	route := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "tenant", Name: nameOf(c.ing), CreationTimestamp: c.ing.CreationTimestamp},
@@ -32,7 +33,8 @@ func (h *hostCheck) validateRoute(c *candidate, preview ingressnginx.Preview) (f
 	return findings
 }
 
-// checkBudget reports what the proxies would reject if the cluster were a Tenant with the default quota.
+// checkBudget blocks the hosts of the Ingresses that would not fit a Tenant's default budget for Envoy's resources.
+// validateRoute must have run for all Ingresses.
 func (h *hostCheck) checkBudget() {
 	h.admission.Decide()
 	for _, c := range h.candidates {

@@ -105,6 +105,8 @@ type classPlan struct {
 	assumesDefaults bool
 }
 
+// planClasses plans one Fairlead IngressClass for each ingress-nginx installation in o, and assigns the Ingresses to
+// them. It translates each installation's Service, flags and ConfigMap into the parameters of its class.
 func planClasses(o *Objects) *classPlan {
 	p := &classPlan{objects: o, running: runningControllers(o)}
 	slices.SortStableFunc(p.running, func(a, b *controller) int { return cmp.Compare(a.object, b.object) })
@@ -128,6 +130,8 @@ func planClasses(o *Objects) *classPlan {
 	return p
 }
 
+// add plans a class that replaces ctrl. Its name is "fairlead-" and a sanitized oldName, with a number appended if
+// another planned class has that name.
 func (p *classPlan) add(ctrl *controller, oldName string) *class {
 	base := strings.Trim(nameSeparator.ReplaceAllString(fmt.Sprintf("fairlead-%.50s", strings.ToLower(oldName)), "-"), "-")
 	name := base
@@ -153,7 +157,8 @@ func requestedClass(ing *networkingv1.Ingress) string {
 	return cmp.Or(ptr.Deref(ing.Spec.IngressClassName, ""), ing.Annotations["kubernetes.io/ingress.class"])
 }
 
-// classNameOf includes the default that the API server sets when it creates an Ingress.
+// classNameOf returns the IngressClass name of ing, or "". For an Ingress from a file that names none, it assumes the
+// default IngressClass, which the API server would set on creation.
 func (p *classPlan) classNameOf(ing *networkingv1.Ingress) string {
 	name := requestedClass(ing)
 	if name != "" || p.objects.FromCluster {
@@ -167,6 +172,8 @@ func (p *classPlan) classNameOf(ing *networkingv1.Ingress) string {
 	return ""
 }
 
+// assign adds ing to the planned class that replaces the ingress-nginx installation which serves it today. It only
+// counts an Ingress of another product. If no known installation serves ing, it picks a likely class.
 func (p *classPlan) assign(ing *networkingv1.Ingress) {
 	name := p.classNameOf(ing)
 	isThis := func(other *networkingv1.Ingress) bool { return other == ing }
@@ -193,7 +200,9 @@ func (p *classPlan) assign(ing *networkingv1.Ingress) {
 	c.ingresses = append(c.ingresses, ing)
 }
 
-// serving returns the classes whose controllers serve ing, which has the class name. The best match is first.
+// serving returns the planned classes whose ingress-nginx installations serve ing today, following ingress-nginx's
+// rules for selecting Ingresses. name is the IngressClass name of ing. A class that replaces exactly that name comes
+// first, then those that look internal, so that an ambiguous Ingress does not become public.
 func (p *classPlan) serving(ing *networkingv1.Ingress, name string) []*class {
 	object := p.objects.ingressClass(name)
 	usesAnnotation := ing.Spec.IngressClassName == nil && requestedClass(ing) != ""
@@ -233,7 +242,9 @@ func (p *classPlan) isForeign(name string) bool {
 	return otherProducts.MatchString(name)
 }
 
-// classWithoutWorkload returns the class for the Ingresses of the class name that no known workload serves.
+// classWithoutWorkload returns the planned class for Ingresses with the IngressClass name that no Deployment or
+// DaemonSet in the input serves, and creates it on first use. It takes the settings from a matching ingress-nginx
+// ConfigMap if there is exactly one. With several, the class is blocked, because it might miss a restriction.
 func (p *classPlan) classWithoutWorkload(name string) *class {
 	for _, c := range p.classes[len(p.running):] {
 		if c.oldName == name {

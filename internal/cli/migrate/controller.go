@@ -34,7 +34,8 @@ type controller struct {
 	config *corev1.ConfigMap
 }
 
-// unusedConfigs returns the ConfigMaps that look like a controller's, but belong to none of running.
+// unusedConfigs returns the ConfigMaps that look like those of ingress-nginx, but that no installation in running
+// refers to. They can supply the settings if the input lacks the controller's workload.
 func unusedConfigs(o *Objects, running []*controller) []*corev1.ConfigMap {
 	var configs []*corev1.ConfigMap
 	for i := range o.ConfigMaps {
@@ -51,6 +52,8 @@ func (c *controller) refersTo(config *corev1.ConfigMap) bool {
 	return slices.Contains(slices.Collect(maps.Values(c.flags)), nameOf(config))
 }
 
+// looksLikeControllerConfig guesses from its name and labels whether config is the main ConfigMap of ingress-nginx,
+// and not one for headers or TCP and UDP services.
 func looksLikeControllerConfig(config *corev1.ConfigMap) bool {
 	for _, suffix := range []string{"-headers", "-tcp", "-udp", "-services"} {
 		if strings.HasSuffix(config.Name, suffix) {
@@ -62,6 +65,8 @@ func looksLikeControllerConfig(config *corev1.ConfigMap) bool {
 		config.Name == "nginx-configuration"
 }
 
+// runningControllers finds the ingress-nginx installations among the Deployments and DaemonSets in o, by their
+// program or image, and attaches their flags and ConfigMaps.
 func runningControllers(o *Objects) []*controller {
 	var controllers []*controller
 	add := func(kind string, workload metav1.Object, pod *corev1.PodTemplateSpec) {
@@ -95,7 +100,8 @@ func isControllerProgram(arg string) bool {
 	return !strings.HasPrefix(arg, "-") && path.Base(arg) == "nginx-ingress-controller"
 }
 
-// parseFlags returns the long flags in args. A flag without a value is "true".
+// parseFlags returns the long flags in the arguments of an ingress-nginx container. A flag without a value is "true".
+// It replaces $(POD_NAMESPACE) with namespace, as the kubelet would.
 func parseFlags(args []string, namespace string) map[string]string {
 	flags := map[string]string{}
 	for i, arg := range args {
@@ -145,7 +151,8 @@ func (c *controller) watches(namespace string) bool {
 	return cmp.Or(c.flags["watch-namespace"], namespace) == namespace
 }
 
-// className returns the name under which Ingresses usually select c.
+// className returns the IngressClass name by which Ingresses usually select this ingress-nginx installation. If it
+// serves several IngressClasses, those of its own Helm release are preferred.
 func (c *controller) className(o *Objects) string {
 	const releaseLabel = "app.kubernetes.io/instance"
 	release := c.workload.GetLabels()[releaseLabel]

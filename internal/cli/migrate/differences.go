@@ -28,7 +28,8 @@ func differenceFinding(object string, id ingressnginx.DifferenceID) Finding {
 	return finding
 }
 
-// recordRules adds the rules of c to those of its hosts.
+// recordRules collects the rules of the Route that Ingress c would become, by host, so that checkDifferences can
+// examine each host as a whole.
 func (h *hostCheck) recordRules(c *candidate, spec v1alpha1.RouteSpec) {
 	for _, host := range spec.VirtualHosts {
 		for _, name := range routespec.Hostnames(host) {
@@ -41,7 +42,8 @@ func (h *hostCheck) recordRules(c *candidate, spec v1alpha1.RouteSpec) {
 	}
 }
 
-// checkDifferences reports the differences that depend on all Ingresses of a host.
+// checkDifferences reports where Fairlead would treat a host differently from ingress-nginx because of the
+// combination of its Ingresses. It runs after checkIngress has seen all of them.
 func (h *hostCheck) checkDifferences() {
 	for key, result := range h.results {
 		ids := ingressnginx.HostDifferences(h.rules[key])
@@ -58,7 +60,9 @@ func (h *hostCheck) checkDifferences() {
 	}
 }
 
-// mergeDifferences returns the differences in how the Ingresses of a host are merged. oldest is one of them.
+// mergeDifferences returns the ways in which Fairlead combines the Ingresses of a host differently from
+// ingress-nginx: for several server snippets or alias lists, an alias that is also a host, and the fallback to a
+// wildcard host. oldest is the host's oldest Ingress in the class.
 func (h *hostCheck) mergeDifferences(oldest *candidate, key hostKey) (ids []ingressnginx.DifferenceID) {
 	byHost := h.neighbors[oldest.class]
 	listing := byHost[key.host]

@@ -68,7 +68,8 @@ func (t tree) encode() []byte {
 	return data
 }
 
-// parseTree parses one document, and subtracts what its aliases add from aliasBudget.
+// parseTree parses one JSON or YAML document. YAML aliases can expand a small file enough to exhaust memory, so it
+// fails if they add more than the document's size plus aliasBudget, and deducts what they use of that budget.
 func parseTree(data []byte, aliasBudget *int) (tree, error) {
 	var t tree
 	if utiljson.Unmarshal(data, &t.value) == nil {

@@ -55,7 +55,9 @@ func (c *controller) usesHostPorts() bool {
 	})
 }
 
-// translateExposure decides who can reach the class. In doubt, the class is internal.
+// translateExposure keeps a private ingress-nginx from becoming public by the migration. It infers who can reach the
+// controller from its name and Services, and makes the class internal if those suggest so. If it cannot tell, it
+// reports a finding.
 func (c *class) translateExposure(o *Objects) {
 	services := c.controller.services(o)
 	var balancers []*corev1.Service
@@ -101,6 +103,9 @@ func (c *class) makeInternal(because string) {
 	c.advise("It is internal because %s; set the Tenant's spec.internalClass, or remove spec.internal if the hosts are public", because)
 }
 
+// translateService carries the settings of ingress-nginx's LoadBalancer Service over to the class: whether it is
+// internal, its LoadBalancerClass and pool, and its source ranges. It reports what does not carry over, such as the
+// address.
 func (c *class) translateService(o *Objects, svc *corev1.Service) {
 	name := "Service " + nameOf(svc)
 	request := lbclass.RequestOf(svc.Annotations)
@@ -151,7 +156,9 @@ func (c *class) translateService(o *Objects, svc *corev1.Service) {
 	c.checkCloudAnnotations(svc)
 }
 
-// checkCloudAnnotations must run after the source ranges are set.
+// checkCloudAnnotations looks for cloud features in the annotations of ingress-nginx's Service. A cloud firewall does
+// not move with the class, so it blocks the migration unless the class has source ranges, which must be set before
+// this call. It also notes whether the cloud sends the PROXY protocol.
 func (c *class) checkCloudAnnotations(svc *corev1.Service) {
 	const lacksFirewall = "The class lacks the firewall in the annotation %s of Service %s; "
 	for _, key := range sets.List(sets.KeySet(svc.Annotations)) {
@@ -197,6 +204,9 @@ func isPrivate(text string) bool {
 	return err == nil && (address.IsPrivate() || netip.MustParsePrefix("100.64.0.0/10").Contains(address))
 }
 
+// checkPorts reports where ingress-nginx's Service differs from a class, which serves the ports 80 and 443 and
+// terminates TLS itself. If the Service maps 443 to the HTTP port, the load balancer in front holds the certificate,
+// so hosts without a TLS Secret are blocked.
 func (c *class) checkPorts(svc *corev1.Service) {
 	ports := sets.New[int32]()
 	for _, port := range svc.Spec.Ports {

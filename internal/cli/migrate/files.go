@@ -71,6 +71,8 @@ func (r *fileReader) skip(reason skipReason, path, detail string, important bool
 	r.skipped[reason] = append(r.skipped[reason], input)
 }
 
+// readPath reads one --filename argument, which is a file or a directory tree. It records kustomizations and Helm
+// charts as skipped, because their manifests must be rendered first.
 func (r *fileReader) readPath(root string) error {
 	info, err := os.Stat(root)
 	if err != nil {
@@ -105,6 +107,8 @@ func (r *fileReader) readPath(root string) error {
 	})
 }
 
+// readEntry reads a file that was found in a directory, if its extension suggests a manifest or a template. Links to
+// directories and special files are recorded as skipped.
 func (r *fileReader) readEntry(path string) {
 	info, err := os.Stat(path)
 	switch {
@@ -128,6 +132,8 @@ func (r *fileReader) readFile(path string, limit int64) {
 	r.read(path, file, limit)
 }
 
+// read parses the documents of one file or of standard input. Input that it cannot check, such as encrypted files,
+// templates or more than limit bytes, is recorded as skipped so that the report shows the gap.
 func (r *fileReader) read(path string, in io.Reader, limit int64) {
 	if r.visited.Has(path) {
 		return
@@ -179,6 +185,8 @@ func splitDocuments(stream string) []string {
 	return texts
 }
 
+// parse adds one YAML or JSON document to r.documents, expanding lists. It records templates, invalid documents and
+// those encrypted with SOPS as skipped. place locates the document in its file, such as "document 2".
 func (r *fileReader) parse(path, place, text string) {
 	t, err := parseTree([]byte(text), &r.aliasBudget)
 	d := document{tree: t, path: path}
@@ -224,7 +232,8 @@ func flattenList(d document) []document {
 	return items
 }
 
-// collect decodes the manifests. Of several definitions of an object, it keeps the first.
+// collect converts the parsed documents into the input of Check. It records as skipped what is not a usable manifest,
+// such as patches, chart values and removed API versions. Of several definitions of an object, it keeps the first.
 func (r *fileReader) collect() *Objects {
 	o := &Objects{}
 	seen := map[string]document{}

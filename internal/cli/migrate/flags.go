@@ -14,7 +14,8 @@ import (
 
 const flagDefaultCertificate = "default-ssl-certificate"
 
-// translateFlags handles the flags that change answers. docs/reference/ingress-nginx-settings.md lists all flags.
+// translateFlags carries the command-line flags of ingress-nginx that affect responses over to the class, or reports
+// them as findings. docs/reference/ingress-nginx-settings.md lists all flags.
 func (c *class) translateFlags(o *Objects) {
 	flags := c.controller.flags
 	if flags == nil {
@@ -65,7 +66,8 @@ func (c *class) translateFlags(o *Objects) {
 	}
 }
 
-// lacksCopies selects the Ingresses with an annotation that starts with prefix, and has no equal with otherPrefix.
+// lacksCopies selects the Ingresses that have an annotation with prefix, but not the same name and value with
+// otherPrefix. That matters if ingress-nginx runs with a custom --annotations-prefix, which Fairlead does not read.
 func lacksCopies(prefix, otherPrefix string) scope {
 	return func(ing *networkingv1.Ingress) bool {
 		for key, value := range ing.Annotations {
@@ -83,6 +85,9 @@ func (c *class) lacksCertificate(ing *networkingv1.Ingress) bool {
 	return c.spec.DefaultCertificate == nil && (len(ing.Spec.TLS) == 0 || slices.ContainsFunc(ing.Spec.TLS, lacksSecret))
 }
 
+// translateDefaultCertificate sets the class's default certificate from the value of ingress-nginx's
+// --default-ssl-certificate. If that is invalid or its Secret is missing, hosts without their own certificate are
+// blocked.
 func (c *class) translateDefaultCertificate(o *Objects, reference string) {
 	if reference == "" {
 		return
@@ -99,6 +104,8 @@ func (c *class) translateDefaultCertificate(o *Objects, reference string) {
 	c.spec.DefaultCertificate = &ingressv1.SecretReference{Namespace: namespace, Name: name}
 }
 
+// translateDefaultBackend sets the class's default backend from the value of ingress-nginx's
+// --default-backend-service, or reports why it cannot.
 func (c *class) translateDefaultBackend(reference string) {
 	if reference == "" {
 		return
@@ -123,7 +130,8 @@ func splitReference(reference string, validateName func(string) []string) (names
 	return namespace, name, nil
 }
 
-// checkForwardedPorts reports the ports in a ConfigMap of TCP or UDP services. name may be "".
+// checkForwardedPorts reports each port in ingress-nginx's ConfigMap of TCP or UDP services. A class does not forward
+// those ports, so each needs its own Service of type LoadBalancer. name may be "".
 func (c *class) checkForwardedPorts(o *Objects, name string) {
 	config := o.configMap(name)
 	if config == nil {

@@ -20,7 +20,8 @@ type GatewayResult struct {
 	DependsOn []string `json:"dependsOn,omitempty"`
 }
 
-// addGateways adds the verdicts for Gateways, routes and policies to a report whose field OK is set.
+// addGateways adds the verdicts for Gateways, routes and policies to r, using the agent's own translation. It clears
+// r.OK if one is blocked, so the caller must set r.OK first.
 func (r *Report) addGateways(o *Objects) {
 	verdicts := gateway.Preview(gateway.PreviewInput{
 		Objects:  o.Others,
@@ -72,6 +73,8 @@ func mayBecomePublic(g tree) bool {
 	return !selectsClass && !selectsAddress && internalName.MatchString(g.text("metadata.name")+" "+class)
 }
 
+// gatewayResult converts the verdict for one Gateway API object, whose title is its kind and name, into a report
+// entry. The entry is no better than the objects on which it depends.
 func gatewayResult(verdicts map[string]*gateway.Verdict, title string) GatewayResult {
 	v := verdicts[title]
 	kind, name, _ := strings.Cut(title, " ")
@@ -105,6 +108,8 @@ func writeGatewayResults(p *output.Printer, results []GatewayResult) {
 	}
 }
 
+// writeGatewaySummary prints how many Gateways, routes and policies are ready, change or are blocked. format takes
+// the group's name and those three counts.
 func writeGatewaySummary(p *output.Printer, format string, results []GatewayResult) {
 	groups := map[string][]Result{}
 	for _, r := range results {

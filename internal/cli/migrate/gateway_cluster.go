@@ -18,7 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// readGateways adds the Gateways of a cluster to o.Others. If there are any, it adds all that concerns them.
+// readGateways adds the Gateways of a cluster to o.Others. Only if there are any does it read what else their check
+// needs: Namespaces, the other Gateway API kinds, and the policies of other implementations.
 func (o *Objects) readGateways(ctx context.Context, c client.Reader) error {
 	own := gateway.Kinds()
 	before := len(o.Others)
@@ -56,7 +57,8 @@ func (o *Objects) readGateways(ctx context.Context, c client.Reader) error {
 	return nil
 }
 
-// readOthers adds the objects of a kind whose CRD may be missing.
+// readOthers lists the objects of a kind into o.Others. A missing CRD is not an error, and a missing permission is
+// recorded in o.ForbiddenKinds.
 func (o *Objects) readOthers(ctx context.Context, c client.Reader, kind schema.GroupVersionKind) error {
 	list := &unstructured.UnstructuredList{}
 	list.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
@@ -72,8 +74,9 @@ func (o *Objects) readOthers(ctx context.Context, c client.Reader, kind schema.G
 	return nil
 }
 
-// discoverPolicyKinds returns the kinds whose objects can name targets. CRDs are large, so it reads only
-// those whose name or label suggests a policy.
+// discoverPolicyKinds finds the CRDs of policies that can attach to a Gateway or route, including those that Fairlead
+// does not know, so that the check does not overlook a protection. CRDs are large, so it reads only those whose name
+// or label suggests a policy.
 func discoverPolicyKinds(ctx context.Context, c client.Reader) (kinds []schema.GroupVersionKind, err error) {
 	crdKind := gatewayapi.CRDKind()
 	list := &metav1.PartialObjectMetadataList{}

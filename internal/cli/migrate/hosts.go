@@ -37,6 +37,8 @@ type candidate struct {
 	selectsClients, restricts bool
 }
 
+// newCandidate prepares an Ingress for the migration check. It applies the default annotations of the planned class,
+// and indexes the Ingress's hosts, paths and backend Services.
 func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
 	c := &candidate{
 		ing:       ingressnginx.WithDefaults(ing, class.spec),
@@ -119,7 +121,9 @@ type hostCheck struct {
 	admission *budget.Admission
 }
 
-// checkHosts also adds to the result of each class the findings that concern one of its Ingresses.
+// checkHosts predicts for each host of the classes' Ingresses whether it can move to Fairlead. It returns those
+// verdicts, and the order in which to move the Ingresses. It also adds to each class's result the findings about its
+// settings that affect one of its Ingresses.
 func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 	h := &hostCheck{
 		objects:   o,
@@ -187,7 +191,8 @@ func (h *hostCheck) result(c *candidate, host string) *Result {
 	return h.results[key]
 }
 
-// checkIngress adds c and its findings to each of its hosts.
+// checkIngress previews how Fairlead would serve Ingress c, and adds the findings to the result of each of its hosts.
+// It also records what the later checks across Ingresses need, such as the rules and whether c restricts access.
 func (h *hostCheck) checkIngress(c *candidate) {
 	predict := h.previewMain
 	if c.isCanary() {
@@ -273,7 +278,8 @@ func (h *hostCheck) previewCanary(c *candidate) (ingressnginx.Preview, []Finding
 	return preview, []Finding{finding}
 }
 
-// mainOf returns the main Ingress of a canary, or nil. It prefers the canary's own namespace.
+// mainOf returns the Ingress from which a canary Ingress takes a share of the requests, or nil. That is one in the
+// same class with a common host and path, preferably in the canary's namespace.
 func (h *hostCheck) mainOf(canary *candidate) *candidate {
 	var foreign *candidate
 	for _, c := range h.candidates {
@@ -290,6 +296,8 @@ func (h *hostCheck) mainOf(canary *candidate) *candidate {
 	return foreign
 }
 
+// previewFindings converts the problems that the agent would report for Ingress c, and its known differences from
+// ingress-nginx, into findings. A rejection or an invalid setting blocks the migration.
 func previewFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	explained := false
@@ -313,8 +321,9 @@ func previewFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	return findings
 }
 
-// owners returns the Ingresses for host in the namespace that used it first. Only the unlisted hosts have
-// an owner for each class.
+// owners returns the Ingresses that own host in Fairlead: those of the namespace that used it first, apart from
+// canaries. Other namespaces need their consent. Ownership spans all classes, except for rules without a host
+// (unlistedHosts).
 func (h *hostCheck) owners(class *class, host string) []*candidate {
 	var owners []*candidate
 	for _, c := range h.byHost[host] {
@@ -337,6 +346,8 @@ func excludes(owners []*candidate, guest *candidate) bool {
 	return !slices.ContainsFunc(owners, func(owner *candidate) bool { return owner.sharesWith(namespace) })
 }
 
+// checkOwnership blocks host if another namespace owns it and does not share it with that of Ingress c. ingress-nginx
+// lets any namespace add paths to a host, but Fairlead requires consent.
 func (h *hostCheck) checkOwnership(c *candidate, host string) {
 	owners := h.owners(c.class, host)
 	if excludes(owners, c) {
@@ -346,6 +357,8 @@ func (h *hostCheck) checkOwnership(c *candidate, host string) {
 	}
 }
 
+// checkWildcard reports a host that falls under the wildcard host of another namespace, which does not share it. The
+// order in which the two move then matters.
 func (h *hostCheck) checkWildcard(c *candidate, host string) {
 	_, domain, ok := strings.Cut(host, ".")
 	own := h.owners(c.class, host)
@@ -361,7 +374,8 @@ func (h *hostCheck) checkWildcard(c *candidate, host string) {
 	}
 }
 
-// checkAuthenticationHost reports another host that authenticates the requests of c.
+// checkAuthenticationHost adds a finding to the host in the auth-url of c, if other Ingresses serve that host. Once
+// it moves, Fairlead removes headers such as X-Original-URL from the authentication requests that pass through it.
 func (h *hostCheck) checkAuthenticationHost(c *candidate) {
 	target, err := url.Parse(annotation(c.ing, "auth-url"))
 	if err != nil || c.hosts.Has(target.Hostname()) {
@@ -379,7 +393,8 @@ func (h *hostCheck) checkAuthenticationHost(c *candidate) {
 	}
 }
 
-// checkBlockedNeighbors reports that c ties its other hosts to a blocked one.
+// checkBlockedNeighbors adds a finding to the other hosts of Ingress c if one of its hosts is blocked. An Ingress
+// moves as a whole, so they cannot move until it is split.
 func (h *hostCheck) checkBlockedNeighbors(c *candidate) {
 	hosts := sets.List(c.hosts)
 	i := slices.IndexFunc(hosts, func(host string) bool { return h.result(c, host).State == Blocked })

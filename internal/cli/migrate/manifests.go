@@ -71,7 +71,8 @@ func validateSpec(spec classSpec) error {
 	return checkSchema(spec)
 }
 
-// fieldsOf returns the values in spec by paths such as block.userAgents.
+// fieldsOf flattens a class's parameters into text values, keyed by paths such as block.userAgents, so that they can
+// be searched and compared field by field.
 func fieldsOf(spec classSpec) map[string]string {
 	// The type has nothing that JSON cannot represent.
 	encoded, _ := json.Marshal(spec)
@@ -91,7 +92,9 @@ func fieldsOf(spec classSpec) map[string]string {
 	return fields
 }
 
-// finish sets the manifests. A class that already exists replaces the translated one.
+// finish builds the IngressClass and IngressClassParameters that --write-classes saves. If either already exists, the
+// check uses it instead. If a restriction of ingress-nginx could not be translated, the written class refuses all
+// clients, so that applying it exposes nothing.
 func (c *class) finish(o *Objects) {
 	if existing := o.ingressClass(c.result.Name); existing != nil {
 		c.useExisting(o, existing)
@@ -142,6 +145,9 @@ func (o *Objects) classParameters(ref *networkingv1.IngressClassParametersRefere
 	return nil
 }
 
+// useExisting handles a planned class whose name is already taken, for example because the user applied the output of
+// an earlier check. It validates the existing class, reports how it differs from the translated settings, and uses
+// its parameters for the rest of the check.
 func (c *class) useExisting(o *Objects, existing *networkingv1.IngressClass) {
 	if existing.Spec.Controller != ingressController {
 		c.report(Blocked, "An IngressClass of %s already has this name; rename that class", existing.Spec.Controller)
@@ -171,7 +177,8 @@ func (c *class) useExisting(o *Objects, existing *networkingv1.IngressClass) {
 	c.spec = spec
 }
 
-// compareWith reports where existing differs from the translated settings, apart from the choice of an address.
+// compareWith reports where the parameters of an existing class differ from those translated from ingress-nginx,
+// apart from the choice of an address. A missing restriction blocks the migration.
 func (c *class) compareWith(existing classSpec) {
 	want, got := fieldsOf(c.spec), fieldsOf(existing)
 	fields := sets.KeySet(want).Union(sets.KeySet(got)).Delete("addresses", "addressPool", "loadBalancerClass", "internal")

@@ -48,7 +48,8 @@ func (h *hostCheck) moves() []Move {
 	return moves
 }
 
-// holdBack adds c to staying, with all Ingresses that are tied to it through their hosts.
+// holdBack marks Ingress c as staying on ingress-nginx, and with it every Ingress of its class that shares a host
+// with it, transitively. All Ingresses of a host must move together.
 func (h *hostCheck) holdBack(c *candidate, staying sets.Set[*candidate]) {
 	if staying.Has(c) {
 		return

@@ -130,6 +130,8 @@ func (o *Objects) readConfigMap(ctx context.Context, c client.Reader, key string
 	return nil
 }
 
+// readSecretNames fills o.Secrets from metadata alone, so that the check can report missing Secrets without reading
+// their contents. It leaves o.Secrets nil if listing is forbidden.
 func (o *Objects) readSecretNames(ctx context.Context, c client.Reader) error {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("SecretList"))
@@ -148,7 +150,8 @@ func (o *Objects) readSecretNames(ctx context.Context, c client.Reader) error {
 	return nil
 }
 
-// addDocument adds an object in JSON, which has the type meta.
+// addDocument decodes a JSON manifest into the field of o for its type, which meta gives. Kinds without their own
+// field go to o.Others.
 func (o *Objects) addDocument(document []byte, meta metav1.TypeMeta) error {
 	switch meta.APIVersion + " " + meta.Kind {
 	case "networking.k8s.io/v1 Ingress":
@@ -175,6 +178,7 @@ type objectPointer[T any] interface {
 	metav1.Object
 }
 
+// appendObject decodes a JSON manifest and appends it to list. An object without a namespace is put into "default".
 func appendObject[T any, P objectPointer[T]](list *[]T, document []byte) error {
 	var value T
 	if err := json.Unmarshal(document, &value); err != nil {

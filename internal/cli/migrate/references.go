@@ -75,6 +75,9 @@ func (h *hostCheck) usesPodTargets(c *candidate, svc *corev1.Service) bool {
 	return targetType == v1alpha1.TargetTypePod
 }
 
+// backendFindings reports the backend Services of Ingress c that would not work with Fairlead: missing ones,
+// ExternalName Services that it would refuse, and those that use node ports although session affinity needs Pod
+// targets.
 func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	for _, name := range sets.List(c.services) {
@@ -102,7 +105,8 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) 
 	return findings
 }
 
-// bypassFindings reports the node ports through which clients could avoid the restrictions of c.
+// bypassFindings warns if Ingress c restricts its clients but a backend would have a node port. Anyone who reaches a
+// Node could use that port to avoid the restriction.
 func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 	services := sets.New[string]()
 	for name := range c.services {
@@ -116,7 +120,9 @@ func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 	return nil
 }
 
-// inheritedFindings returns what the defaults of the class cause for c. The findings belong to the class.
+// inheritedFindings returns the problems that Ingress c has only because of its class's settings: node ports that
+// bypass the class's restrictions, and an unusable global authenticator. The findings name the class, because that is
+// where to fix them.
 func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.hasNodePort(c, name) })
@@ -135,7 +141,9 @@ func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview
 	return findings
 }
 
-// hasNodePort reports whether a backend of c has a node port, or would get a companion Service.
+// hasNodePort reports whether the named backend Service of Ingress c would be reachable on a node port after the
+// migration. Either it has one already, or the agent would create a companion NodePort Service because the proxies do
+// not reach its Pods directly.
 func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
 	svc := h.services[c.ing.Namespace+"/"+name]
 	if svc != nil && svc.Spec.Type == corev1.ServiceTypeExternalName {
@@ -195,6 +203,8 @@ func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusa
 		name, place, c.ing.Namespace, v1alpha1.AnnotationSharingNamespaces)}
 }
 
+// secretFindings reports the Secrets that Ingress c needs but that do not exist, if the cluster's Secrets are known.
+// It also reports an Ingress that needs HTTPS but would have no certificate.
 func (h *hostCheck) secretFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
 	// If the controller has a default certificate that the class lacks, the class has the finding.

@@ -1,5 +1,10 @@
 // Package migrate predicts what changes if Fairlead replaces ingress-nginx, MetalLB or kube-vip. It
 // only reads, and needs no Fairlead installation.
+//
+// It implements "fairlead migrate check". Start with Check, whose input comes from ReadCluster or ReadFiles. Check
+// first plans a class, which is a Fairlead IngressClass with parameters, for each ingress-nginx installation (a
+// controller). It then previews each Ingress (a candidate) with the agent's own translation. Each difference becomes
+// a Finding of a class, host, Service or Gateway API object.
 package migrate
 
 import (
@@ -165,7 +170,8 @@ func (r Report) WriteText(w io.Writer) error {
 	return p.Err()
 }
 
-// writeSharedFindings prints the messages that many results have. It returns the text that refers to each.
+// writeSharedFindings shortens the report by printing, once and with a number, each message that occurs at least
+// three times. It maps those messages to the text that replaces them, such as "see Host finding 1".
 func writeSharedFindings(p *output.Printer, kind string, results []Result) map[string]string {
 	const minShared = 3
 	counts := map[string]int{}
@@ -184,6 +190,8 @@ func writeSharedFindings(p *output.Printer, kind string, results []Result) map[s
 	return references
 }
 
+// writeResults prints the verdict and the findings for each class, host or Service. kind is the word that starts each
+// entry.
 func writeResults(p *output.Printer, kind string, results []Result) {
 	references := writeSharedFindings(p, kind, results)
 	for _, r := range results {

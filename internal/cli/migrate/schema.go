@@ -35,7 +35,8 @@ func readClassSchema() (*openapi.Schema, error) {
 	return nil, fmt.Errorf("the CRD of %s is missing", ingressv1.Kind)
 }
 
-// checkSchema validates spec against the CRD, except for CEL rules and list types.
+// checkSchema validates a planned class's parameters against the embedded CRD, so that the check does not write a
+// manifest which the API server would reject. It does not evaluate CEL rules and list types.
 func checkSchema(spec classSpec) error {
 	schema, err := classSchema()
 	if err != nil {

@@ -31,6 +31,8 @@ func newExposed(svc *corev1.Service) *exposed {
 	return &exposed{svc: svc, want: want, addresses: addresses}
 }
 
+// checkServices returns a verdict for each Service of type LoadBalancer that could move to Fairlead. It omits those
+// that lead to Fairlead's own proxies, and those with the class of a product other than MetalLB or kube-vip.
 func checkServices(o *Objects) []Result {
 	var all []*exposed
 	for i := range o.Services {
@@ -63,6 +65,8 @@ func usesMetalLBOrKubeVIP(svc *corev1.Service) bool {
 	})
 }
 
+// check predicts what changes if Fairlead takes over this Service of type LoadBalancer. all holds every checked
+// Service, to find addresses that namespaces share without the consent that Fairlead requires.
 func (e *exposed) check(o *Objects, all []*exposed) Result {
 	r := Result{Name: nameOf(e.svc), State: Ready}
 	object := "Service " + r.Name

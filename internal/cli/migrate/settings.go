@@ -21,8 +21,9 @@ const (
 	keyResponseHeaders = "add-headers"
 )
 
-// translateConfig handles the keys of the ConfigMap that change answers. docs/reference/ingress-nginx-settings.md
-// lists all keys. It must run after translateFlags, because error pages need the default backend.
+// translateConfig carries the keys of ingress-nginx's ConfigMap that affect responses over to the class, or reports
+// them as findings. docs/reference/ingress-nginx-settings.md lists all keys. It must run after translateFlags,
+// because error pages need the default backend.
 func (c *class) translateConfig(o *Objects) {
 	if c.controller.object == "" {
 		return
@@ -46,7 +47,8 @@ func isTrue(text string) bool {
 	return err == nil && value
 }
 
-// boolean returns the value of a key. As in ingress-nginx, an invalid one selects the default.
+// boolean returns the value of a key in ingress-nginx's ConfigMap. As in ingress-nginx, a missing or invalid value
+// selects fallback. An unsubstituted variable also blocks the class, because the real value might restrict access.
 func (c *class) boolean(key string, fallback bool) bool {
 	text := c.controller.value(key)
 	if err := checkSubstituted(text); err != nil {
@@ -77,6 +79,8 @@ func setDefault(name, value string) func(*classSpec) {
 	}
 }
 
+// translateAccess carries the global allow lists and block lists in ingress-nginx's ConfigMap over to the class. One
+// that cannot be translated blocks the migration.
 func (c *class) translateAccess() {
 	value := c.controller.value
 	for _, key := range []string{"whitelist-source-range", "denylist-source-range"} {
@@ -107,6 +111,8 @@ func mapPatterns(list string) []string {
 	return patterns
 }
 
+// translateAuthentication turns ingress-nginx's global external authentication into default annotations of the class,
+// and carries over the paths that are exempt from it.
 func (c *class) translateAuthentication() {
 	value := c.controller.value
 	c.translate("no-auth-locations", func(s *classSpec) { s.NoAuthPaths = commalist.Split(value("no-auth-locations")) })
@@ -128,7 +134,9 @@ func (c *class) translateAuthentication() {
 	})
 }
 
-// shareClientCAs grants the CAs that the Ingresses take from other namespaces, unless the controller forbids that.
+// shareClientCAs lists in the class the CA Secrets that its Ingresses take from other namespaces to verify client
+// certificates. Fairlead needs that explicit grant. It grants nothing if ingress-nginx's ConfigMap forbids
+// cross-namespace references.
 func (c *class) shareClientCAs() {
 	const key = "allow-cross-namespace-resources"
 	isForeign := func(ing *networkingv1.Ingress) bool {
@@ -153,6 +161,7 @@ func (c *class) shareClientCAs() {
 	}
 }
 
+// translateRedirects carries ingress-nginx's global settings for redirects from HTTP to HTTPS over to the class.
 func (c *class) translateRedirects() {
 	if c.boolean("force-ssl-redirect", false) {
 		c.restrict("force-ssl-redirect", setDefault("force-ssl-redirect", "true"))
@@ -165,6 +174,8 @@ func (c *class) translateRedirects() {
 	c.translate(key, func(s *classSpec) { s.NoRedirectPaths = commalist.Split(c.controller.value(key)) })
 }
 
+// translateProxying turns ingress-nginx's global settings for requests to backends, such as body size, timeouts and
+// retries, into default annotations of the class. It sets nginx's default body limit of 1m explicitly.
 func (c *class) translateProxying() {
 	value := c.controller.value
 	if size := cmp.Or(value("proxy-body-size"), "1m"); size != "0" {
@@ -200,6 +211,8 @@ func (c *class) translateProxying() {
 	})
 }
 
+// translateErrorPages carries over ingress-nginx's custom-http-errors, which replaces error responses with pages from
+// the default backend. Without a default backend, it reports a finding instead.
 func (c *class) translateErrorPages() {
 	const key = "custom-http-errors"
 	statuses := c.controller.value(key)
@@ -218,6 +231,9 @@ func (c *class) translateErrorPages() {
 	}
 }
 
+// translateHeaders carries over the request and response headers that ingress-nginx sets or hides for all hosts. An
+// empty value removes a header. A request header that cannot be translated is removed instead, so that clients cannot
+// forge it.
 func (c *class) translateHeaders(o *Objects) {
 	request, response := map[string]string{}, map[string]string{}
 	if c.boolean("proxy-add-original-uri-header", false) {
@@ -246,7 +262,8 @@ func (c *class) translateHeaders(o *Objects) {
 	}
 }
 
-// headersIn returns the headers in the ConfigMap that key names.
+// headersIn returns the headers in the ConfigMap that a key of ingress-nginx's main ConfigMap, such as add-headers,
+// refers to. If that ConfigMap is missing from the files, the class is blocked, because a header may be a protection.
 func (c *class) headersIn(o *Objects, key string) map[string]string {
 	name := c.controller.value(key)
 	config := o.configMap(name)
@@ -264,6 +281,9 @@ func (c *class) headersIn(o *Objects, key string) map[string]string {
 	return headers
 }
 
+// translateSnippets handles the raw nginx configuration in ingress-nginx's ConfigMap. Directives that need another
+// setting in Fairlead, such as those for TLS or trusted proxies, become findings. The rest becomes a default snippet
+// annotation of the class.
 func (c *class) translateSnippets() {
 	for _, snippet := range []struct{ key, annotation string }{
 		{"http-snippet", "server-snippet"},
@@ -294,6 +314,7 @@ func (c *class) translateSnippets() {
 	}
 }
 
+// translateCompression enables the response encodings, Brotli and gzip, that ingress-nginx's ConfigMap enables.
 func (c *class) translateCompression() {
 	var encodings []v1alpha1.Encoding
 	if c.boolean("enable-brotli", false) {

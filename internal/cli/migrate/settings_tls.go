@@ -18,6 +18,8 @@ var (
 	}
 )
 
+// translateHSTS carries ingress-nginx's settings for the Strict-Transport-Security header over to the class, unless
+// they are the defaults.
 func (c *class) translateHSTS() {
 	const defaultAge = "31536000"
 	header := "max-age=" + cmp.Or(c.controller.value("hsts-max-age"), defaultAge)
@@ -46,6 +48,8 @@ func (c *class) translateTLS() {
 	c.translateTLSVersions()
 }
 
+// translateTLSVersions converts ingress-nginx's list ssl-protocols to the minimum and maximum TLS version of the
+// class.
 func (c *class) translateTLSVersions() {
 	const key = "ssl-protocols"
 	if err := checkSubstituted(c.controller.value(key)); err != nil {
@@ -80,6 +84,8 @@ func (c *class) translateTLSVersions() {
 	}
 }
 
+// translateCiphers carries ingress-nginx's ssl-ciphers over to the class, and reports the ciphers that Fairlead
+// lacks. The list has no effect if only TLS 1.3 is enabled.
 func (c *class) translateCiphers() {
 	const key = "ssl-ciphers"
 	if c.controller.value("ssl-protocols") == "TLSv1.3" {
@@ -98,6 +104,8 @@ func (c *class) translateCiphers() {
 	}
 }
 
+// translateCurves carries ingress-nginx's ssl-ecdh-curve over to the class, converting OpenSSL's names, and reports
+// the curves that Fairlead lacks.
 func (c *class) translateCurves() {
 	const key = "ssl-ecdh-curve"
 	var curves, unsupported []string

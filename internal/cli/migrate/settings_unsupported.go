@@ -122,6 +122,8 @@ var unsupportedKeys = []unsupported{
 	},
 }
 
+// checkUnsupported reports the keys in ingress-nginx's ConfigMap for which a class has no equivalent. ModSecurity and
+// Lua plugins block the migration, because they may protect the backends.
 func (c *class) checkUnsupported(o *Objects) {
 	const thenRemove = "; do that in the application or in a firewall, and only then remove the key"
 	if c.boolean("enable-modsecurity", false) {
@@ -154,6 +156,8 @@ func (c *class) checkUnsupported(o *Objects) {
 	}
 }
 
+// changedKeys returns the sorted keys of u that are in effect in ingress-nginx's ConfigMap with a value other than
+// their default. Only those need a finding.
 func (c *class) changedKeys(u unsupported) []string {
 	if len(u.needs) > 0 && !slices.ContainsFunc(u.needs, func(key string) bool { return isTrue(c.controller.value(key)) }) {
 		return nil

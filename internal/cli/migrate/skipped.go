@@ -49,7 +49,8 @@ var (
 	skipVariable  = skipReason{"variable", "check the cluster, or export the variables and run: flux envsubst --strict <FILE" + pipeToCheck}
 )
 
-// groupSkipped sorts the reasons by name, and their important inputs first.
+// groupSkipped arranges the input that could not be checked for the report: one group for each reason, sorted by
+// name, with the important inputs first.
 func groupSkipped(byReason map[skipReason][]SkippedInput) []Skipped {
 	var groups []Skipped
 	for reason, all := range byReason {
@@ -72,6 +73,8 @@ func groupSkipped(byReason map[skipReason][]SkippedInput) []Skipped {
 	return groups
 }
 
+// writeSkipped prints the input that could not be checked, with the remedy for each reason. It marks important inputs
+// with "!", and truncates the list of the others.
 func writeSkipped(p *output.Printer, groups []Skipped) {
 	for _, group := range groups {
 		p.Line("Skipped (%s): %d; %s", group.Reason, group.Count, group.Remedy)

@@ -86,7 +86,9 @@ func unsubstitutedVariables(d document) []string {
 	return variablesIn("", d.value)
 }
 
-// variablesIn returns the references to variables in value, which belongs to the named field.
+// variablesIn searches a decoded manifest value recursively for placeholders such as ${DOMAIN}, which Flux or
+// envsubst should have replaced. field is the key that holds value, and helps to tell them from nginx's own
+// variables.
 func variablesIn(field string, value any) []string {
 	var found []string
 	switch value := value.(type) {

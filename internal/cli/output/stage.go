@@ -1,5 +1,7 @@
 // Package output holds what the results of all commands share: states, stages, suggested fixes, and
 // the text, JSON and YAML formats.
+//
+// Start with Stage and State in stage.go, and Printer in text.go.
 package output
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -30,6 +30,7 @@ func Latency(seconds float64) string {
 	return rounded(seconds) + "s"
 }
 
+// withPrefix shortens a number with a decimal prefix, so that it fits a table column: 4500 becomes "4.5k".
 func withPrefix(value float64) string {
 	for _, prefix := range []string{"", "k", "M", "G"} {
 		if value < 999.5 {

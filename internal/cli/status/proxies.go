@@ -24,8 +24,9 @@ func loadBalancerObject(namespace, name string) string {
 	return "LoadBalancer " + namespace + "/" + name
 }
 
-// addProxies adds at most one problem for each proxy, apart from missing kernel features.
-// titles is the result of titlesOf.
+// addProxies adds a table row for each proxy, and at most one problem apart from missing kernel features. It returns
+// the symptoms that those problems explain, so that they are not reported again for each LoadBalancer. titles maps
+// hub objects to the names that tenants know; see titlesOf.
 func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) proxyFaults {
 	faults := proxyFaults{symptoms: map[symptom]bool{}, cutOff: map[*v1alpha1.TargetGroup][]string{}}
 	if o.AnyForbidden("proxies", "leases") {
@@ -65,6 +66,7 @@ func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) prox
 	return faults
 }
 
+// proxyLine returns the row of a proxy in the table of "fairlead status".
 func proxyLine(p *v1alpha1.Proxy, view *proxystate.Proxy, h *inspect.ProxyHealth) ProxyLine {
 	line := ProxyLine{
 		Name:                   p.Name,
@@ -102,8 +104,9 @@ func titlesOf(o *inspect.Objects) map[string]string {
 	return titles
 }
 
-// withoutRepetitions drops the problems that a proxy's problem explains. It also merges the identical
-// problems that a whole pool causes, or that cannot be attributed to a proxy because it has no peer.
+// withoutRepetitions keeps one proxy fault from filling the output with a problem for every LoadBalancer. It drops
+// the problems that are already listed under a proxy. It also merges identical problems that a whole pool causes, or
+// that cannot be attributed to a proxy because it has no peer.
 func withoutRepetitions(problems []Problem, faults proxyFaults) []Problem {
 	type cause struct {
 		state           output.State

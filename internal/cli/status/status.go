@@ -1,4 +1,6 @@
 // Package status implements "fairlead status", which summarizes a hub and lists its problems.
+//
+// Start with Summarize, whose Overview the dashboard also shows.
 package status
 
 import (
@@ -65,6 +67,8 @@ func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.
 	}
 }
 
+// addPools adds a table row for each AddressPool, and a problem if the pool is not ready, is exhausted, or has
+// trouble with its source of addresses (DHCP, IPAM or an external load balancer).
 func (v *Overview) addPools(o *inspect.Objects) {
 	for _, p := range o.Pools {
 		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing, len(p.Status.Reserved)})
@@ -107,6 +111,8 @@ func (v *Overview) addClasses(o *inspect.Objects) {
 	}
 }
 
+// addLoadBalancers counts the LoadBalancers by state, and adds a table row for each. It adds a problem for each one
+// that is not ready, is degraded, or is stuck in deletion.
 func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 	for _, l := range o.LoadBalancers {
 		v.Totals.Total++
@@ -168,6 +174,8 @@ func (v *Overview) addLoadBalancers(o *inspect.Objects) {
 	})
 }
 
+// addRoutes counts the Routes by state, and adds a row for each. A failing Route also gets a problem, unless a
+// proxy's problem already explains the same failure of its LoadBalancer.
 func (v *Overview) addRoutes(o *inspect.Objects, faults proxyFaults) {
 	for _, r := range o.Routes {
 		v.Routes.Total++
@@ -201,6 +209,8 @@ func (v *Overview) addRoutes(o *inspect.Objects, faults proxyFaults) {
 	}
 }
 
+// addTenants adds a table row with the usage of each Tenant. It adds problems for a Tenant that is suspended, not
+// ready or degraded, or whose agent or tunnel is disconnected.
 func (v *Overview) addTenants(o *inspect.Objects) {
 	active, targets := countTargets(o)
 	lbs, addresses := map[string]int{}, map[string]int{}
@@ -269,6 +279,7 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 // it.
 const slowReleaseThreshold = proxystate.LeaseTimeout
 
+// addAddresses warns of each Address whose release has waited for proxies for at least slowReleaseThreshold.
 func (v *Overview) addAddresses(o *inspect.Objects) {
 	for _, a := range o.Addresses {
 		if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil || o.Now.Sub(a.Spec.ReleasingSince.Time) < slowReleaseThreshold {
@@ -280,7 +291,8 @@ func (v *Overview) addAddresses(o *inspect.Objects) {
 	}
 }
 
-// addDNSRecords adds only warnings, because the load balancers still serve their addresses.
+// addDNSRecords reports the DNSRecords that are not published or whose certificate is not ready. These are only
+// warnings, because the load balancers still serve their addresses.
 func (v *Overview) addDNSRecords(o *inspect.Objects) {
 	for _, r := range o.DNSRecords {
 		object := "DNSRecord " + r.Name

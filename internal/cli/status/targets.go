@@ -44,6 +44,8 @@ func isUsed(o *inspect.Objects, g *v1alpha1.TargetGroup) bool {
 		slices.ContainsFunc(o.Routes, func(r *v1alpha1.Route) bool { return inspect.RouteUses(r, g) })
 }
 
+// addTargetGroups warns of TargetGroups that are invalid or unhealthy. It omits the failed health checks of a proxy
+// that reaches none of a group's targets, because that proxy's own problem covers them.
 func (v *Overview) addTargetGroups(o *inspect.Objects, faults proxyFaults) {
 	proxies := inspect.ProxyViews(o, "")
 	admitted := map[string]translate.Admission{} // Keyed by namespace.

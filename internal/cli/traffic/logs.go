@@ -59,6 +59,8 @@ func (l Logs) startListening(stop func()) {
 	time.AfterFunc(l.Duration, stop)
 }
 
+// receive copies the log stream into buffer until ctx is done or the stream fails permanently. It reconnects after an
+// interruption, and adds warnings so that the user knows that requests are missing.
 func (l Logs) receive(ctx context.Context, source Source, buffer *telemetry.LogBuffer) error {
 	interrupted := false
 	run := func(connected func()) error {

@@ -1,4 +1,5 @@
-// Package traffic implements the commands top and logs.
+// Package traffic implements "fairlead top" and "fairlead logs", which show teams the live request rates and access
+// logs of their objects. Start with Top.Run and Logs.Run. Both print a stream from a Source.
 package traffic
 
 import (

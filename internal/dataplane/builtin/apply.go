@@ -72,6 +72,8 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	return d.outcome(changes, opened), nil
 }
 
+// applyGroups updates the targets of the changed groups, and returns the lookup tables that must be rebuilt. The
+// caller runs startDrain only after rebuilding them, so that new clients already go to other targets.
 func (d *Dataplane) applyGroups(changes []lb.GroupChange) (stale map[*table]struct{}, startDrain []func()) {
 	stale = map[*table]struct{}{}
 	for _, c := range changes {
@@ -140,6 +142,7 @@ func (d *Dataplane) newPool(key poolKey, p *lb.Pool) *pool {
 	return n
 }
 
+// dropPool deletes a pool that is no longer configured. If frontends still use it, an empty pool replaces it.
 func (d *Dataplane) dropPool(key poolKey) {
 	p := d.pools[key]
 	switch {
@@ -213,6 +216,7 @@ func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	}
 }
 
+// dropFrontend stops serving a removed load balancer port, and starts to drain its connections.
 func (d *Dataplane) dropFrontend(s *split) {
 	delete(d.frontends, s.ID)
 	d.dropCounters(s.counters)
@@ -234,6 +238,8 @@ func (d *Dataplane) retire(f *frontend) {
 	}
 }
 
+// closeListener stops accepting clients at a socket that is no longer configured. A UDP socket stays open until its
+// flows end, and is remembered so that a new listener for the same socket can reuse it.
 func (d *Dataplane) closeListener(s lb.Socket) {
 	if l := d.listeners[s]; l != nil {
 		l.front.Store(nil)

@@ -37,6 +37,8 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	return out
 }
 
+// ignoredField returns a setting that this data plane cannot honor, but without which it still serves the frontend.
+// field is empty if there is none.
 func ignoredField(f *lb.Frontend, p *lb.Pool) (field, reason, message string) {
 	switch {
 	case f.Forwarding != lb.ForwardNAT:
@@ -52,6 +54,8 @@ func ignoredField(f *lb.Frontend, p *lb.Pool) (field, reason, message string) {
 		"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane"
 }
 
+// unsupportedField returns a setting that keeps this data plane from serving the frontend. field is empty if there is
+// none.
 func unsupportedField(f *lb.Frontend, p *lb.Pool) (field, message string) {
 	switch {
 	case f.ID.Protocol != lb.TCP && f.ID.Protocol != lb.UDP:

@@ -15,7 +15,8 @@ type dialOutcomes struct {
 	totals dataplane.Outcomes
 }
 
-// countDial records the result of a client's last attempt, which went to target m.
+// countDial counts a TCP client of pool p as connected or failed, for Dials. m is the last target that was tried. UDP
+// flows and aborted connections are not counted.
 func (d *Dataplane) countDial(c dialer, p *pool, m *target, completed bool) {
 	client, isTCP := c.(*conn)
 	if !isTCP || c.isClosed() {

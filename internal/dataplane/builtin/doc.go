@@ -48,4 +48,6 @@
 // If a frontend sets AssignAddress, its address is added to the host before the listener opens and
 // removed after the last connection ends. With Options.Ports, the address's other ports are closed,
 // and listeners bind private ports (see package hostports).
+//
+// Start reading at Dataplane.Apply for configuration, Dataplane.serve for TCP, and Dataplane.forward for UDP.
 package builtin

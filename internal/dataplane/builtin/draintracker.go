@@ -91,6 +91,8 @@ func (l *drainTracker) drainingTargets() []*target {
 	return slices.Collect(maps.Keys(l.targets))
 }
 
+// observe returns the open connections of draining targets and removed frontends, from which the proxy reports which
+// drains are complete.
 func (l *drainTracker) observe() dataplane.Observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -74,7 +74,8 @@ type evictionSampler struct {
 	seen               int
 }
 
-// sample returns true once the sample is complete.
+// sample considers f for eviction at the UDP flow limit, and keeps it if it is the best candidate so far. It returns
+// true once enough flows have been considered.
 func (q *evictionSampler) sample(f *flow) bool {
 	if f.closed.Load() {
 		return false

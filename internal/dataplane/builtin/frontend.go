@@ -63,6 +63,8 @@ func (f *frontend) admit(t *link) bool {
 	return true
 }
 
+// remove unregisters a connection or UDP flow that has ended. The last one of a removed frontend releases its
+// resources.
 func (f *frontend) remove(t *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -108,6 +108,7 @@ func (d *Dataplane) sweep(g *group, old *groupView) {
 	}
 }
 
+// newTarget adds a target to group g. Groups that contain the same target share its metrics through a sharedTarget.
 func (d *Dataplane) newTarget(g *group, n *lb.Target) *target {
 	k := targetKey{g.tenant, n.Key()}
 	t := d.targets[k]

@@ -131,6 +131,8 @@ func (l *limiter) admit(t *ticket) bool {
 	return admitted
 }
 
+// exchange is the part of admit that holds the lock. If the tenant is at its limit, it takes the allowance of heavier
+// sessions for t. The caller must abort those losers, even if t is not admitted.
 func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,7 +160,10 @@ func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	return losers, true
 }
 
-// payerLocked returns the newest session of the tenant's heaviest user, or nil if the newcomer must be refused.
+// payerLocked chooses the session to abort when a tenant is at its limit and newcomer needs room. It
+// returns nil if newcomer must be refused instead. Normally, a heavier load balancer or client loses
+// its newest session. A client could avoid that by spreading its sessions over several load
+// balancers, so a client that holds more than any one load balancer (a dominant client) loses first.
 func (l *limiter) payerLocked(newcomer *ticket) *ticket {
 	payer := l.payerByLoadBalancerLocked(newcomer.path())
 	dominant := l.dominantClientLocked(newcomer.tenant())
@@ -186,8 +191,9 @@ func (l *limiter) dominantClientLocked(tenant holder) *ticket {
 	return newest.Item
 }
 
-// payerByLoadBalancerLocked compares the load balancers first, and then their clients. A crowd of light clients
-// keeps its sessions when more of them arrive at the same load balancer.
+// payerByLoadBalancerLocked chooses the session to abort for a newcomer at the tenant's limit: the newest one of the
+// heaviest client of the heaviest load balancer. newcomer is a ticket.path. It returns nil if nobody holds clearly
+// more than the newcomer, or if a light client of the newcomer's own load balancer would lose.
 func (l *limiter) payerByLoadBalancerLocked(newcomer []holder) *ticket {
 	payer := l.sessions.Payer(tenantLevels, newcomer...).Newest()
 	if payer == nil {
@@ -236,6 +242,8 @@ func (l *limiter) leave(t *ticket) {
 	l.leaveLocked(t)
 }
 
+// leaveLocked returns the file descriptors and the connection of a session to its tenant's allowance. It does nothing
+// if they were returned before.
 func (l *limiter) leaveLocked(t *ticket) {
 	if t.entry == nil {
 		return

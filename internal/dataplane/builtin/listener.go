@@ -84,6 +84,8 @@ func (a *acceptor) close() {
 	a.dataplane.metrics.listeners.Dec()
 }
 
+// listen makes the listening TCP socket f the socket of l. No goroutine runs for it until d.idle sees its first
+// client.
 func (d *Dataplane) listen(l *listener, f *os.File) error {
 	if err := d.startIdleListeners(); err != nil {
 		return err
@@ -125,6 +127,8 @@ func (d *Dataplane) startIdleListeners() error {
 	return nil
 }
 
+// openUDP opens the socket of a UDP listener. If a removed listener still holds the port for its remaining flows, the
+// new listener takes over that socket, because a second bind would fail.
 func (d *Dataplane) openUDP(l *listener, address netip.AddrPort) error {
 	if u := d.drainingUDP[l.socket]; u != nil {
 		delete(d.drainingUDP, l.socket)
@@ -218,6 +222,8 @@ func (d *Dataplane) accept(ln *acceptor) {
 	}
 }
 
+// bindProblem converts a failure to open a frontend's listener into a Problem that tells the user the cause and the
+// fix.
 func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 	bind := BindAddress(o.BindAs, id.Address)
 	addr := netip.AddrPortFrom(bind, id.Port).String()

@@ -109,7 +109,8 @@ func (d *Dataplane) dropTable(t *table) {
 	delete(d.tables, t.key)
 	delete(t.group.tables, t)
 	tables := d.byCheck[t.key.Check]
-	if delete(tables, t); len(tables) == 0 {
+	delete(tables, t)
+	if len(tables) == 0 {
 		delete(d.byCheck, t.key.Check)
 	}
 }

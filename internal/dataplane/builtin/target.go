@@ -56,6 +56,8 @@ func (m *target) admit(t *link) bool {
 	return true
 }
 
+// remove unregisters a session that has ended or failed to connect. If it was the last one of a draining target, the
+// drain is complete.
 func (m *target) remove(t *link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -137,6 +139,8 @@ func (m *target) deadline(c session) time.Time {
 	return m.drainStart.Add(limit)
 }
 
+// abortExpired runs when the drain timer fires. It aborts the sessions whose drain timeout has passed, and sets the
+// timer for the others, whose pools may have longer timeouts.
 func (m *target) abortExpired() {
 	m.mu.Lock()
 	var sessions []session

@@ -95,6 +95,8 @@ func (u *udpSocket) closeIfDrained() {
 	}
 }
 
+// flowStarted registers a new flow, so that the client's next datagrams use it. It also counts the client's flows,
+// because eviction prefers clients that have many.
 func (u *udpSocket) flowStarted(f *flow) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

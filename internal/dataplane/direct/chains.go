@@ -13,7 +13,8 @@ import (
 
 const counterDenied = "denied"
 
-// hookChain returns the base chain for an interface.
+// hookChain returns the chain at an interface's ingress hook, where packets enter the table. It passes IPv4
+// and IPv6 packets to their receiveChain.
 func (l *layout) hookChain(d device) nft.Chain {
 	// A switch floods some frames for other hosts to this one.
 	isForOtherHost := nft.PacketType().IsNot(unix.PACKET_HOST)
@@ -62,7 +63,9 @@ func (l *layout) sharedChains(f *family) []nft.Chain {
 	return append(chains, l.handshakes.For(f.IP).Chains()...)
 }
 
-// receiveChain sees every packet that the host receives, and finds those for a frontend.
+// receiveChain sees every packet that the host receives. It passes on the packets for a frontend, including
+// later fragments and ICMP errors, and records the nodes' answers to probes. Other packets continue to the IP
+// stack.
 func (l *layout) receiveChain(f *family) nft.Chain {
 	own := f.ownFlow()
 	answersProbe := nft.Join(
@@ -91,7 +94,9 @@ func (l *layout) admitChain(f *family) nft.Chain {
 	)
 }
 
-// forwardedChain handles the packets that a proxy has already sent to a node.
+// forwardedChain handles the packets that a proxy has already sent to a node. If the TTL is unchanged, this
+// host is that node, and the packet continues to the IP stack. Otherwise a node has sent it back, and it is
+// dropped.
 func (l *layout) forwardedChain(f *family) nft.Chain {
 	return f.newChain(f.chain("forwarded"),
 		nft.Join(f.TTL().Is(netfilter.TTLForwarded), acceptUnmarked()),
@@ -167,7 +172,9 @@ func (c *cache) admitFragmentRule() nft.Rule {
 	return nft.Join(c.family.hasMoreFragments(), nft.Jump(c.name("first_fragment")))
 }
 
-// firstFragmentChain drops a fragmented datagram that exceeds the tenant's part of family.fragments.
+// firstFragmentChain keeps one tenant from filling family.fragments, which all tenants share. Once the
+// tenant's own set of datagrams is full, it drops the first fragments that exceed lightFragmentRate or
+// reserveFragmentRate.
 func (l *layout) firstFragmentChain(c *cache) nft.Chain {
 	f := c.family
 	return f.newChain(c.name("first_fragment"),
@@ -177,7 +184,9 @@ func (l *layout) firstFragmentChain(c *cache) nft.Chain {
 	)
 }
 
-// packetChain is the first chain of a cache. Most packets belong to an open flow and leave it early.
+// packetChain is the first chain of a cache. It passes UDP, SYNs, FINs and resets to their own chains. Any
+// other TCP packet goes to the node that is cached for its flow, or else to the node of its slot. Most
+// connections are cached at that point, with the ACK that completes the handshake.
 func (l *layout) packetChain(c *cache) nft.Chain {
 	f, key := c.family, c.family.ownFlow().key()
 	send := nft.Goto(f.chain("send"))
@@ -204,7 +213,9 @@ func (c *cache) admitFlowRules() (rules []nft.Rule) {
 	return rules
 }
 
-// synChain starts a TCP connection. It deletes the entries of an earlier one from the same port.
+// synChain chooses the node for a new TCP connection, and deletes the entries of an earlier connection from
+// the same client port. It caches the connection only if the slot has a pending node, so a SYN flood normally
+// costs no memory.
 func (l *layout) synChain(c *cache) nft.Chain {
 	f, own := c.family, c.family.ownFlow()
 
@@ -222,7 +233,8 @@ func (l *layout) synChain(c *cache) nft.Chain {
 	return f.newChain(c.name("syn"), rules...)
 }
 
-// pendingSYNChain caches a connection at once, because its later packets would go to the slot's previous node.
+// pendingSYNChain handles a SYN that goes to the pending node of its slot. It caches the connection at once,
+// because the later packets would otherwise go to the slot's previous node.
 func (l *layout) pendingSYNChain(c *cache) nft.Chain {
 	f := c.family
 	return f.newChain(c.name("pending_syn"),
@@ -232,7 +244,9 @@ func (l *layout) pendingSYNChain(c *cache) nft.Chain {
 	)
 }
 
-// datagramChain handles UDP.
+// datagramChain sends a UDP packet to the node that is cached for its flow, or that another proxy has
+// reported. Any other packet starts a flow: it counts toward the tenant's connection rate, and goes to the
+// slot's pending node if there is one, or else to the slot's node.
 func (l *layout) datagramChain(c *cache) nft.Chain {
 	f, own := c.family, c.family.ownFlow()
 	remember := nft.Goto(c.name("remember"))
@@ -248,7 +262,8 @@ func (l *layout) datagramChain(c *cache) nft.Chain {
 	)...)
 }
 
-// rememberChain caches a flow that has no entry yet.
+// rememberChain caches a flow that has no entry yet, and sends the packet. It does not cache refused flows,
+// the flows of heavy clients, or TCP connections to an address in family.saturated.
 func (l *layout) rememberChain(c *cache) nft.Chain {
 	f := c.family
 	send := nft.Goto(f.chain("send"))
@@ -261,12 +276,14 @@ func (l *layout) rememberChain(c *cache) nft.Chain {
 	)
 }
 
-// skipHeavyClientRule sends the packet of a heavy client without caching its flow.
+// skipHeavyClientRule sends a packet without caching its flow if the client is heavy, which means that it has
+// used up its share of the cache. See shareCache.
 func (c *cache) skipHeavyClientRule() nft.Rule {
 	return nft.Join(c.family.client().In(c.heavy), nft.Count(c.name(counterUncached)), nft.Goto(c.family.chain("send")))
 }
 
-// renewChain creates or renews the entry of an open flow.
+// renewChain creates or renews the entry of an open flow, and sends the packet. If the set is full, the rules
+// that record the flow do not match, and the last rule counts the packet as uncached.
 func (l *layout) renewChain(c *cache) nft.Chain {
 	f, key := c.family, c.family.ownFlow().key()
 	send := nft.Goto(f.chain("send"))

@@ -36,7 +36,8 @@ func (l *layout) denyChain(f *family) nft.Chain {
 	)
 }
 
-// writeCounters creates or deletes the counters of a frontend. They restart if it has a new owner.
+// writeCounters creates or deletes the traffic counters of a frontend. During a rebuild, they continue from
+// the values of the old table. They restart from zero if another load balancer has taken over the socket.
 func (l *layout) writeCounters(t *transaction, front *frontend) {
 	var owner string
 	if front.profile != nil {

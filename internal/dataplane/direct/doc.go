@@ -6,6 +6,13 @@
 //	                                        │ miss     │
 //	                                        └─▶ slots ─┘
 //
+// Start reading at Forwarder.Apply. It updates the in-memory model (model.go, plan.go), and writes the
+// differences to the kernel (kernel.go). chains.go has the rules that a packet passes. Two goroutines run in
+// the background: one scans the cached flows (scan.go), and one probes the nodes (probe.go).
+//
+// In the model, a node is a target address. A profile is a table of slots, which the frontends with the same
+// targets and settings share. A cache holds the flows and profiles of one tenant and IP family.
+//
 // # Choosing a node
 //
 // A table of 256 slots maps a hash of the client to a node. All proxies compute the same table, so any of

@@ -37,7 +37,7 @@ func (d *drain) hasExpired(loadBalancerTimeout time.Duration, now time.Time) boo
 	return timeout > 0 && now.Sub(d.since) >= timeout
 }
 
-// record stores the result of a scan that began at the given time.
+// record stores the number of open flows that a scan found. began is when the scan started.
 func (d *drain) record(open int64, began time.Time) {
 	d.open = open
 	switch {
@@ -80,8 +80,8 @@ func (g *group) updateDrains(previous []lb.Target, now time.Time) {
 	}
 }
 
-// drainOf returns the drain of an address that does not serve. A flow can outlast the knowledge of its
-// target, for example across a restart. Its drain then starts now.
+// drainOf returns the drain of an address that is not a serving target of the group. A cached flow can lead
+// to a target that this process never saw, for example after a restart. drainOf then starts a drain for it.
 func (g *group) drainOf(address netip.Addr, now time.Time) *drain {
 	d := g.drains[address]
 	if d == nil {
@@ -111,7 +111,8 @@ func (c *cache) openFlows(g *group, d *drain, now time.Time) int64 {
 	return 0
 }
 
-// RestrictDraining ends the flows of removed frontends that the source ranges of their successors exclude.
+// RestrictDraining applies new source ranges to frontends that have moved to another data plane, but still
+// have flows here. successors holds their current settings. The next scan ends the flows of excluded clients.
 func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,8 +124,9 @@ func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) 
 	}
 }
 
-// distrustCaches records that this host may be responsible for flows that it has not seen. Each of them
-// appears in the cache or times out within tcpTimeout.
+// distrustCaches records that the caches may lack open flows, for example after a restart or the loss of
+// another proxy. Each such flow sends a packet or times out within tcpTimeout. Until then, openFlows reports
+// a target as drained only after its drain timeout.
 func (f *Forwarder) distrustCaches(now time.Time) {
 	for _, c := range f.caches {
 		c.completeAt = now.Add(tcpTimeout)
@@ -140,7 +142,8 @@ func (c *cache) hasDrains() bool {
 	return len(c.closed) > 0
 }
 
-// publish updates the result of Observe.
+// publish computes the result of Observe: the open flows of each draining target and removed frontend. It
+// signals Options.Changed if the result has changed.
 func (f *Forwarder) publish(now time.Time) {
 	next := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for c := range f.draining {

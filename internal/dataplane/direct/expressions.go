@@ -96,7 +96,8 @@ func (f *family) hasMoreFragments() nft.Rule {
 	return nft.FragmentHeader(3, 1).HasAny(1)
 }
 
-// client loads the address of fairshare.Client.
+// client loads the address that identifies a client in per-client limits: its IPv4 address, or the /64 of its
+// IPv6 address. It must match fairshare.Client.
 func (f *family) client() nft.Field {
 	if f.Is4() {
 		return f.Source()

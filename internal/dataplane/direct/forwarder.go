@@ -97,7 +97,8 @@ func New(o Options) *Forwarder {
 	return f
 }
 
-// reset forgets the configuration.
+// reset forgets the configuration and all state derived from it. It does not change the kernel's table, but
+// marks it as stale.
 func (f *Forwarder) reset() {
 	if len(f.displaced) > 0 {
 		wake.Signal(f.displacedChanged)
@@ -189,6 +190,9 @@ const (
 	reasonUnavailable = "DirectForwardingUnavailable"
 )
 
+// problems returns the result of Apply: a problem for each frontend that got no cache or profile, or whose
+// nodes have not passed the probe. If the table could not be written, all configured frontends get that
+// error.
 func (f *Forwarder) problems() (problems []lb.Problem) {
 	add := func(id lb.FrontendID, v verdict) {
 		object := lb.ObjectRef{
@@ -238,8 +242,8 @@ func (f *Forwarder) LocalNode(s lb.Socket) netip.Addr {
 	return f.frontends[s].localNode()
 }
 
-// TakeDelegationChanges returns the sockets for which the result of LocalNode may have changed since the
-// last call.
+// TakeDelegationChanges returns the sockets for which the result of LocalNode may have changed since the last
+// call. The caller must update its own rules for those sockets.
 func (f *Forwarder) TakeDelegationChanges() []lb.Socket {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,9 +11,12 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 )
 
-// clientsOverShare applies the 80% rule to the clients in a set of the given size. It returns the heavy ones,
-// each with the number of entries that it must give up. A client that was heavy stays so until it is clearly
-// below its share, because it could fill the set again before the next scan.
+// clientsOverShare finds the heavy clients of a set of flows: those that hold more than 80% of the entries
+// that the other clients leave free. held is the number of entries of each client, and size is the set's
+// capacity. The result maps each heavy client to the number of entries that it must give up.
+//
+// A client that was heavy stays so until it is 10% below its share, because it could otherwise fill the set
+// again before the next scan.
 func clientsOverShare(held map[netip.Prefix]int, size int, wasHeavy map[netip.Prefix]bool) map[netip.Prefix]int {
 	var total int
 	for _, n := range held {
@@ -30,10 +33,12 @@ func clientsOverShare(held map[netip.Prefix]int, size int, wasHeavy map[netip.Pr
 	return excesses
 }
 
-// shareCache keeps a few clients from filling a cache. It stops the caching of their new flows, and returns
-// the entries to delete. Those flows continue, because their slots have the same node.
+// shareCache keeps a few clients from filling a tenant's cache. After the cache has overflowed, it stops the
+// caching of the heavy clients' new flows, and returns their excess entries for deletion. It picks only
+// entries whose slot leads to the same node, so deleting them breaks no connection.
 func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess []entry, err error) {
-	// An overflow also tells the drains that the cache lacks flows.
+	// Wait for an overflow before limiting clients. The overflow also tells the drains that the cache lacks
+	// flows; see readCounters.
 	if len(c.heavyClients) == 0 && now.Sub(c.overflowedAt) > idleScanInterval {
 		return nil, nil
 	}
@@ -77,6 +82,8 @@ func (f *Forwarder) followsSlot(e entry) bool {
 	return p.slots[slot] == e.node && p.want[slot] == e.node
 }
 
+// writeHeavyClients updates the kernel's set of clients whose new flows are not cached, so that it equals
+// heavy.
 func (f *Forwarder) writeHeavyClients(c *cache, heavy map[netip.Prefix]bool) error {
 	t := newTransaction()
 	for client := range c.heavyClients {

@@ -46,7 +46,8 @@ func (h *host) locate(address netip.Addr) location {
 	return h.subnetOf(address)
 }
 
-// subnetOf returns the location of an address as if another host had it.
+// subnetOf returns the interface with the most specific subnet that contains address, even if the address is
+// the host's own. It returns the zero location for a broadcast address, or if no subnet contains the address.
 func (h *host) subnetOf(address netip.Addr) (best location) {
 	bestBits := -1
 	for _, d := range h.devices {
@@ -108,6 +109,8 @@ func dump[T any](list func() ([]T, error)) (items []T, err error) {
 	return items, err
 }
 
+// readHost reads the host's addresses, and finds the Ethernet interfaces on which clients' packets can
+// arrive: those with a default route, and those with a subnet that do not lead to the host's own Pods.
 func (s *sockets) readHost() (*host, error) {
 	links, err := dump(s.routes.LinkList)
 	if err != nil {

@@ -145,7 +145,8 @@ func (f *Forwarder) deleteTable() error {
 	return f.layout.Purge(f.o.Writes)
 }
 
-// rebuild replaces the table in one transaction, and keeps its flows and traffic counters.
+// rebuild replaces the whole table with one that matches the model and the host's current interfaces. It uses
+// one transaction and copies the cached flows and traffic counters, so open connections keep their nodes.
 func (f *Forwarder) rebuild(now time.Time) error {
 	l := f.layout
 	host, err := f.readHost()
@@ -199,7 +200,8 @@ func (l *layout) addTo(b *nl.Batch, devices []device) {
 	l.AddChains(b, chains...)
 }
 
-// markAllDirty prepares the model for an empty table on the host that f.host describes.
+// markAllDirty prepares a rebuild. It forgets what was written to the old table, so that writeChanges writes
+// everything again, and locates the nodes on the interfaces in f.host.
 func (f *Forwarder) markAllDirty(now time.Time) {
 	d := newDirty()
 	for _, n := range f.nodes {
@@ -266,6 +268,7 @@ func (f *Forwarder) writeChanges(t *transaction, now time.Time) {
 	}
 }
 
+// addCache creates the counters, sets and chains of a cache, and the map elements that lead packets to them.
 func (l *layout) addCache(t *transaction, c *cache) {
 	c.installed = true
 	for _, counter := range []string{counterLimited, counterUncached} {
@@ -280,12 +283,14 @@ func (l *layout) addCache(t *transaction, c *cache) {
 	t.add(c.family.errorCaches, nft.Element{Key: c.mark.bytes(), Goto: c.name("error")})
 }
 
+// unlinkCache deletes the map elements that lead packets to a cache's chains.
 func (l *layout) unlinkCache(t *transaction, c *cache) {
 	t.delete(c.family.caches, nft.Element{Key: c.mark.bytes()})
 	t.delete(c.family.errorCaches, nft.Element{Key: c.mark.bytes()})
 }
 
-// deleteCache must follow the elements of unlinkCache in the batch.
+// deleteCache deletes the chains, sets and counters of a cache. The deletions from unlinkCache must already
+// be in the batch, because the kernel does not delete a chain that a map refers to.
 func (l *layout) deleteCache(t *transaction, c *cache) {
 	c.installed = false
 	l.DeleteChains(&t.Batch, l.cacheChains(c)...)
@@ -297,6 +302,7 @@ func (l *layout) deleteCache(t *transaction, c *cache) {
 	}
 }
 
+// writeNodes updates the maps in which the rules look up a node's address and interface by its mark.
 func (l *layout) writeNodes(t *transaction, added, removed []*node) {
 	for _, n := range added {
 		t.add(l.familyOf(n.address).nodes, nft.Element{Key: n.mark.bytes(), Value: n.address.AsSlice()})
@@ -312,6 +318,8 @@ func (l *layout) writeNodes(t *transaction, added, removed []*node) {
 	}
 }
 
+// writeFrontend maps a frontend's socket to the mark of its profile, or removes the socket if it has no
+// profile.
 func (l *layout) writeFrontend(t *transaction, front *frontend) {
 	var want mark
 	if front.profile != nil {
@@ -323,6 +331,9 @@ func (l *layout) writeFrontend(t *transaction, front *frontend) {
 	front.installed = want
 }
 
+// writeProfile recomputes a profile's slots, and writes those that have changed. It also adds the source
+// ranges of a new profile, and deletes the ranges and slots of an unused one. A profile with pending slots is
+// recorded as unsettled, so that maintain writes it again.
 func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
 	isUsed := len(p.frontends) > 0
 	switch {
@@ -360,7 +371,9 @@ func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
 	}
 }
 
-// writeSlot moves a slot toward its wanted node, which is first pending for settleDelay.
+// writeSlot moves a slot toward its wanted node. Handshakes in progress are not cached, so an immediate
+// switch would break them. The new node is therefore pending for settleDelay, during which it gets only new
+// flows. The switch is immediate if the slot had no node, is being deleted, or its cache has just overflowed.
 func (l *layout) writeSlot(t *transaction, p *profile, slot int, now time.Time) {
 	want, current, pending := p.want[slot], p.slots[slot], p.pending[slot]
 	if want == current && pending.node == 0 {
@@ -439,7 +452,8 @@ func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
 	return flows, err
 }
 
-// restoreFlows adds the flows of existing frontends to their caches, as far as they fit.
+// restoreFlows adds the flows from saveFlows to the new table. It skips a flow that has expired, that does
+// not fit its set, or whose socket is no longer a frontend of the same tenant.
 func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Time) {
 	type entry struct {
 		set *nft.Set

@@ -114,6 +114,7 @@ type layout struct {
 	sets []*nft.Set
 }
 
+// newLayout describes the table and its shared sets. It creates nothing in the kernel; addTo does that.
 func newLayout(table string) *layout {
 	l := &layout{Table: nft.Table{Family: unix.NFPROTO_NETDEV, Name: table}}
 	l.v4 = l.addFamily(nft.IPv4())
@@ -140,6 +141,7 @@ func newLayout(table string) *layout {
 	return l
 }
 
+// addFamily describes the shared sets of IPv4 or IPv6, and adds them to l.sets.
 func (l *layout) addFamily(ip nft.IP) *family {
 	f := family{IP: ip}
 	f.frontends = l.add(toMark("frontends"+f.Suffix, f.SocketType(), f.SocketLen()))

@@ -82,7 +82,8 @@ func cacheObjectName(m mark, object string) string {
 	return fmt.Sprintf("cache%d_%s", m&markCache>>cacheShift, object)
 }
 
-// setLimits describes the cache's sets. It does not change those in the kernel.
+// setLimits records a tenant's limits, and sizes the cache's sets for its connection quota. The sets in the
+// kernel change only when the cache is written again.
 func (c *cache) setLimits(limits lb.Limits) {
 	c.limits = limits
 	size := uint32(min(cmp.Or(limits.Connections, defaultCacheSize), maxCacheSize))
@@ -203,7 +204,7 @@ type idPool struct {
 	used        map[int]bool
 }
 
-// allocate returns 0 if all numbers are in use.
+// allocate returns the next free number after the one that it returned last, or 0 if all are in use.
 func (p *idPool) allocate() int {
 	if len(p.used) == p.limit-1 {
 		return 0

@@ -50,6 +50,8 @@ func (f *Forwarder) hasTable() bool {
 	return f.kernel.handle != 0
 }
 
+// groupFaults returns the serving targets of a group for which direct forwarding has a problem, with the
+// causes.
 func (f *Forwarder) groupFaults(g *group) []dataplane.TargetFault {
 	failing := f.failingNodes(g)
 	causes := map[netip.Addr]string{}
@@ -66,7 +68,9 @@ func (f *Forwarder) groupFaults(g *group) []dataplane.TargetFault {
 	return sortedFaults(causes)
 }
 
-// healthyOnly omits the targets that get no clients anyway, such as nodes without a Pod of a Local Service.
+// healthyOnly omits the faults of targets that fail the profile's health check, such as nodes without a Pod
+// of a Local Service, because they get no clients anyway. A node that answers ARP requests for load balancer
+// addresses attracts traffic regardless of its health, so that fault is kept.
 func (f *Forwarder) healthyOnly(p *profile, all []dataplane.TargetFault) (faults []dataplane.TargetFault) {
 	for _, fault := range all {
 		if fault.Cause == causeClaimsAddresses || f.config.Health.Status(p.key.Check, fault.Address) != lb.Unhealthy {
@@ -76,7 +80,8 @@ func (f *Forwarder) healthyOnly(p *profile, all []dataplane.TargetFault) (faults
 	return faults
 }
 
-// readCounters updates the totals of each tenant, and notices the caches that are full.
+// readCounters adds the kernel's counters to each tenant's totals. If a cache has counted uncached packets
+// since the last call, it marks the cache as overflowed and incomplete, and schedules a scan.
 func (f *Forwarder) readCounters(now time.Time) {
 	counters, err := f.layout.Counters(f.o.Writes)
 	if err != nil {

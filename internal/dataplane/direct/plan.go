@@ -58,6 +58,8 @@ func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 	f.planTenantSettings(changes, now)
 }
 
+// planTenantSettings handles changes of a tenant's limits and permissions. New limits need a rebuild of the
+// table. New permissions need a scan, which ends the flows that are no longer allowed.
 func (f *Forwarder) planTenantSettings(changes *lb.Changes, now time.Time) {
 	for _, c := range changes.Limits {
 		if f.config.Tenants[c.Tenant] == nil {
@@ -100,6 +102,8 @@ func (f *Forwarder) poolAndGroup(front *lb.Frontend) (*lb.Pool, *lb.Group) {
 	return pool, &lb.Group{ID: pool.Group}
 }
 
+// planFrontend updates the model for a new or changed frontend. If the frontend does not use direct
+// forwarding, its socket is removed from the table without a drain. Traffic splits and SCTP always use NAT.
 func (f *Forwarder) planFrontend(next *lb.Frontend, now time.Time) {
 	socket := next.ID.Socket()
 	front := f.frontends[socket]
@@ -132,7 +136,9 @@ func poolRef(f *lb.Frontend) dataplane.PoolRef {
 	return dataplane.PoolRef{Tenant: f.ID.Tenant, Pool: f.Pool}
 }
 
-// assignProfile gives a configured frontend the profile that matches its settings.
+// assignProfile gives a configured frontend the profile that matches its settings, and creates the profile
+// and the tenant's cache if necessary. If no ID is left for either, it drops the frontend and records it in
+// f.unserved.
 func (f *Forwarder) assignProfile(front *frontend, now time.Time) {
 	pool, targets := f.poolAndGroup(front.Frontend)
 	key := profileKey{TableKey: pool.Key(front.ID.Tenant), drainTimeout: pool.DrainTimeout, sources: fmt.Sprint(front.Sources)}
@@ -156,7 +162,9 @@ func (f *Forwarder) assignProfile(front *frontend, now time.Time) {
 	front.closed = nil
 }
 
-// closeFrontend keeps a removed frontend for its cached flows.
+// closeFrontend starts the drain of a frontend that has left the configuration. The frontend stays in the
+// table, so that its cached flows continue, but moves to a profile that refuses new flows. recordDrains drops
+// it once it has no flows.
 func (f *Forwarder) closeFrontend(id lb.FrontendID, now time.Time) {
 	front := f.frontends[id.Socket()]
 	if front == nil || front.ID != id || front.closed != nil {
@@ -182,6 +190,9 @@ func (f *Forwarder) dropFrontend(front *frontend) {
 	delete(f.frontends, front.ID.Socket())
 }
 
+// moveFrontend moves a frontend to another profile, or out of the table if to is nil. It schedules a scan of
+// the previous profile's cache, because the frontend's flows may now be displaced or forbidden. If that
+// profile has no frontends left, the next sync deletes it.
 func (f *Forwarder) moveFrontend(front *frontend, to *profile) {
 	from := front.profile
 	if from == to {
@@ -208,7 +219,8 @@ func (f *Forwarder) moveFrontend(front *frontend, to *profile) {
 	}
 }
 
-// ensureCache returns nil if no ID is left.
+// ensureCache returns the flow cache of a tenant and IP family, and adds it to the model if necessary. It
+// returns nil if all cache IDs are in use.
 func (f *Forwarder) ensureCache(key cacheKey) *cache {
 	if c := f.caches[key]; c != nil {
 		return c
@@ -225,7 +237,9 @@ func (f *Forwarder) ensureCache(key cacheKey) *cache {
 	return c
 }
 
-// ensureProfile returns nil if no ID is left.
+// ensureProfile returns the cache's profile for key, and adds it to the model if necessary. It returns nil if
+// all profile IDs are in use. That cannot happen for the zero key, which has a reserved ID. For any other
+// key, the caller must complete a new profile with joinGroup.
 func (f *Forwarder) ensureProfile(c *cache, key profileKey) *profile {
 	if p := c.profiles[key]; p != nil {
 		return p
@@ -244,7 +258,8 @@ func (f *Forwarder) ensureProfile(c *cache, key profileKey) *profile {
 	return p
 }
 
-// joinGroup completes a new profile, whose pool and sources are set.
+// joinGroup completes a new profile, whose pool and sources must be set. It adds the flags to the profile's
+// mark, and links the profile to the group for targets, which it creates if necessary.
 func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
 	if len(p.sources) > 0 {
 		p.mark |= markRestricted
@@ -292,7 +307,8 @@ func (f *Forwarder) forgetProfile(p *profile) {
 	}
 }
 
-// updateGroup replaces the targets of a group. next is nil if the group was removed.
+// updateGroup replaces the targets of a group, starts or cancels their drains, and marks the group's profiles
+// for new slots. next is nil if the group was removed.
 func (f *Forwarder) updateGroup(c *cache, g *group, next *lb.Group, now time.Time) {
 	if next == nil {
 		next = &lb.Group{ID: g.ID}
@@ -329,7 +345,8 @@ func (f *Forwarder) clearServing(g *group) {
 	g.serving = map[netip.Addr]bool{}
 }
 
-// locateGroup finds out whether this host is one of the group's targets.
+// locateGroup records whether this host is one of the group's targets. If that has changed, it queues the
+// group's sockets for TakeDelegationChanges.
 func (f *Forwarder) locateGroup(g *group) {
 	isLocal := func(t lb.Target) bool { return f.nodes[t.Address].isLocal }
 	var localTarget netip.Addr
@@ -347,6 +364,8 @@ func (f *Forwarder) locateGroup(g *group) {
 	}
 }
 
+// ensureNode returns the node for a target address, and adds it to the model if necessary. It marks the node
+// as used, which keeps expireNode from deleting it.
 func (f *Forwarder) ensureNode(address netip.Addr, now time.Time) *node {
 	n := f.nodes[address]
 	if n == nil {
@@ -360,7 +379,8 @@ func (f *Forwarder) ensureNode(address netip.Addr, now time.Time) *node {
 	return n
 }
 
-// locateNode sets the location of a node, and gives it a new mark.
+// locateNode determines how this host reaches a node, and gives the node a new mark. Cached flows that have
+// the previous mark no longer lead to the node.
 func (f *Forwarder) locateNode(n *node) {
 	if f.host == nil {
 		// After an error, the table is rebuilt, which reads the host again and reports the error.
@@ -380,7 +400,9 @@ func (f *Forwarder) locateNode(n *node) {
 	f.byMark[n.mark] = n
 }
 
-// chooseNodes computes p.want.
+// chooseNodes fills p.want with the node that should get the new flows of each slot. If no target is
+// eligible, the slots refuse clients. If all eligible targets are on other subnets, the slots drop their
+// packets.
 func (f *Forwarder) chooseNodes(p *profile) {
 	if p.group == nil { // See closedProfileID.
 		return

@@ -87,7 +87,8 @@ func (s *probeState) startProbe(now time.Time) bool {
 	return true
 }
 
-// probePort returns the source port of a node's probes, by which the rules record its answers.
+// probePort returns the source port of a node's probes. All answers come from the same probe address, so only
+// the port shows which node has answered.
 func (n *node) probePort() uint16 {
 	const firstPort, ports = 1024, 28976 // Cilium would take an answer to a node port.
 	return uint16(firstPort + n.mark%ports)
@@ -126,7 +127,9 @@ func (f *Forwarder) activeSockets() *sockets {
 	return f.sockets
 }
 
-// refreshHost follows changes of the host's interfaces and addresses.
+// refreshHost reads the host's interfaces and addresses again, and updates the table if they have changed. A
+// different set of interfaces, or a different route to a node, needs a rebuild. A node address that the host
+// has gained or lost only needs relocateNodes.
 func (f *Forwarder) refreshHost(s *sockets) {
 	current, err := s.readHost()
 	if err != nil {
@@ -163,8 +166,9 @@ func (f *Forwarder) refreshHost(s *sockets) {
 	f.syncInBackground(now)
 }
 
-// relocateNodes handles the addresses that the host has gained or lost. Their flows end. It avoids a rebuild,
-// because a tenant can cause such changes with the addresses of its load balancers.
+// relocateNodes handles target addresses that have become, or have ceased to be, addresses of this host.
+// Their nodes get new marks, which ends their cached flows. It avoids a rebuild, because a tenant can cause
+// such changes with the addresses of its load balancers.
 func (f *Forwarder) relocateNodes(addresses map[netip.Addr]bool, now time.Time) {
 	dirty := &f.kernel.dirty
 	for address := range addresses {
@@ -190,7 +194,9 @@ func (f *Forwarder) relocateNodes(addresses map[netip.Addr]bool, now time.Time) 
 	}
 }
 
-// probe evaluates the answers to earlier probes and sends those that are due. It returns when to call it again.
+// probe runs one round of probes: it evaluates the answers to earlier probes, and sends those that are due.
+// It also sends an ARP request for the probe address. No host has that address, so a node that answers would
+// answer for load balancer addresses too. It returns the time until the next round.
 func (f *Forwarder) probe(s *sockets) time.Duration {
 	now := time.Now()
 	answeredAt := map[uint16]time.Time{}
@@ -316,6 +322,7 @@ func (f *Forwarder) nodesToProbe(now time.Time) map[*node]bool {
 	return nodes
 }
 
+// expireNode deletes a node that no group or flow has referred to for nodeRetention.
 func (f *Forwarder) expireNode(n *node, now time.Time) {
 	if now.Sub(n.usedAt) > nodeRetention {
 		delete(f.nodes, n.address)
@@ -335,7 +342,9 @@ func (f *Forwarder) replanGroupsWith(addresses map[netip.Addr]bool) {
 	}
 }
 
-// sendProbe starts a connection to the probe address through a node, and aborts it. mac is nil if it is unknown.
+// sendProbe tests whether a node answers for a load balancer address. It sends a SYN for the probe address to
+// the node's MAC address, followed by a reset that aborts the connection. receiveChain records the answer. If
+// mac is nil, sendProbe only asks the kernel to resolve it.
 func (f *Forwarder) sendProbe(s *sockets, n node, mac net.HardwareAddr) error {
 	if mac == nil || n.probe.missed > 1 {
 		if err := s.resolve(neighbor{n.device, n.address}); err != nil || mac == nil {
@@ -353,7 +362,7 @@ func (f *Forwarder) sendProbe(s *sockets, n node, mac net.HardwareAddr) error {
 }
 
 // failingNodes returns the serving nodes that fail the probe. A node that has never passed counts only if
-// another one passes, because nothing may be set up to answer probes.
+// another one passes. Otherwise the cluster may simply lack the Service that answers probes.
 func (f *Forwarder) failingNodes(g *group) map[netip.Addr]bool {
 	anyPasses := false
 	var failed []*node
@@ -389,6 +398,8 @@ type verdictKey struct {
 	device int
 }
 
+// verdictFor returns the result of testing a frontend that has lb.ForwardProbeDirect. The result is cached,
+// because many frontends have the same targets.
 func (f *Forwarder) verdictFor(front *lb.Frontend) verdict {
 	_, targets := f.poolAndGroup(front)
 	key := verdictKey{targets, f.host.subnetOf(front.ID.Address).device}

@@ -119,7 +119,9 @@ type entry struct {
 	node mark
 }
 
-// scan counts the flows of drains, deletes the flows that must end, and finds the displaced ones.
+// scan reads a cache's flows from the kernel. It counts the flows of drains, finds the displaced ones, and
+// deletes those that must end or that exceed a client's share. Reading a large set is slow, so it does not
+// hold f.mu meanwhile, and discards the result if the cache or the table was replaced.
 func (f *Forwarder) scan(c *cache, began time.Time) {
 	f.mu.Lock()
 	c.scanAt = time.Time{}
@@ -195,8 +197,11 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 	return ended
 }
 
-// checkFlow decides whether a flow from a frontend to a node may continue. Both may be nil. It also returns the
-// drain that the flow delays, if any.
+// checkFlow decides whether a flow from a frontend to a node may continue. front and n are nil if they no
+// longer exist. A flow ends if its node is unreachable, the tenant's permissions forbid it, or its drain has
+// timed out. A UDP flow also ends if its target was removed, or has failed and has no slot left.
+//
+// d is the drain that waits for the flow, if any.
 func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
 	if front == nil || n == nil || front.profile.cache != c || !n.isReachable() {
 		return nil, false
@@ -266,7 +271,8 @@ func (c *cache) hasRemovedTargets() bool {
 	return false
 }
 
-// deleteEntries ignores errors, because the next scan finds the entries that remain.
+// deleteEntries deletes cached flows from the kernel. It does not retry a batch that fails, because the next
+// scan finds the entries that remain.
 func (f *Forwarder) deleteEntries(entries []entry) {
 	for chunk := range slices.Chunk(entries, deletionsPerBatch) {
 		t := newTransaction()

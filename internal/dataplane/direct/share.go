@@ -98,13 +98,15 @@ func (f *Forwarder) PeerLost() {
 	f.publish(now)
 }
 
-// recordDisplaced stores the displaced flows that a scan has found.
+// recordDisplaced stores the displaced flows that a scan has found. It keeps those of the previous scan too,
+// because a scan can skip entries.
 func (f *Forwarder) recordDisplaced(c *cache, flows []dataplane.Flow) {
 	c.displaced = [2][]dataplane.Flow{flows, c.displaced[0]}
 	f.publishDisplaced(c.tenant)
 }
 
-// publishDisplaced updates one tenant's part of DisplacedFlows.
+// publishDisplaced recomputes one tenant's part of DisplacedFlows from its caches, and signals
+// DisplacedFlowsChanged if that part has changed.
 func (f *Forwarder) publishDisplaced(tenant lb.TenantID) {
 	flows := map[dataplane.Flow]struct{}{}
 	for _, c := range f.cachesOf(tenant) {
@@ -130,7 +132,9 @@ func (f *Forwarder) publishDisplaced(tenant lb.TenantID) {
 	wake.Signal(f.displacedChanged)
 }
 
-// writeLearned replaces the cache's learned flows with those of the peers that may continue, if they differ.
+// writeLearned writes the displaced flows of other proxies to the cache's set of learned flows, so that they
+// keep their nodes if their packets start to arrive at this host. It omits the flows that learnableNode
+// rejects or that do not fit, and writes nothing if the result is unchanged.
 func (f *Forwarder) writeLearned(c *cache, now time.Time) error {
 	entries := map[flowKey]mark{}
 	for _, flow := range f.peerFlowsOf(c) {

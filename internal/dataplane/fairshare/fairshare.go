@@ -107,9 +107,9 @@ func (l *Tracker[K, T]) Heaviest(prefix ...K) Entries[K, T] {
 	return l.find(prefix).heaviest()
 }
 
-// Payer returns the entries of the holder that must give up one unit, so that the holder at path can have
-// it. It returns none if that would only reverse their roles. The first depth keys of path select the part
-// of the tree that is full.
+// Payer chooses who loses an entry when the resource is full and the holder at path needs one more unit. It returns
+// the entries of a heavier holder, or none if taking one would only make the newcomer the heavier of the two. The
+// first depth keys of path select the part of the tree that is full, such as one tenant.
 func (l *Tracker[K, T]) Payer(depth int, path ...K) Entries[K, T] {
 	h := l.find(path[:depth])
 	for _, key := range path[depth:] {

@@ -75,7 +75,8 @@ func (c *Checker) Slowed() map[lb.TenantID]map[lb.Check]bool {
 	return c.slowed
 }
 
-// resetBudget returns the budget of a tenant, without any demand.
+// resetBudget returns a tenant's rate limit for health checks, with its demand cleared so that SetProbes can count it
+// again. The token buckets carry over, so that changing the probes does not refill them.
 func (c *Checker) resetBudget(id lb.TenantID, now time.Time) *budget {
 	limit := cmp.Or(c.rateLimits[id], defaultRate)
 	b := c.budgets[id]
@@ -91,7 +92,8 @@ func (c *Checker) resetBudget(id lb.TenantID, now time.Time) *budget {
 	return b
 }
 
-// applyBudgets divides each budget among its tenant's probes, and schedules the added probes.
+// applyBudgets slows the probes of each tenant that needs more checks per second than its limit allows, and records
+// them for Slowed. If too many probes were added to start at once, it spreads their first checks over time.
 func (c *Checker) applyBudgets(added []*state, now time.Time) {
 	for _, s := range c.probes {
 		if p := s.address.primary; p == nil || p.removed || p.address != s.address || byPort(s, p) < 0 {
@@ -149,7 +151,8 @@ func (c *Checker) reschedule(s *state, at time.Time) {
 	heap.Fix(&c.due, s.index)
 }
 
-// chargeFallback delays the next check of s until the budget covers the connections of its last fallback.
+// chargeFallback counts the additional connections that the last check made to node ports toward the tenant's rate
+// limit. It delays the next check of s until that limit covers them.
 func (s *state) chargeFallback(now time.Time) {
 	if s.fallback == nil {
 		return

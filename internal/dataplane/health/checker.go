@@ -198,6 +198,7 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 	c.dispatch(now, 0)
 }
 
+// add registers a new probe for tenant id, and makes its first check due now. The caller must hold c.mu.
 func (c *Checker) add(p lb.Probe, id lb.TenantID, now time.Time) *state {
 	s := &state{Probe: p, next: now, index: -1, suspect: true}
 	s.Since = now
@@ -217,7 +218,8 @@ func (c *Checker) remove(s *state) {
 	s.removed = true
 	delete(c.probes, s.Probe)
 	t := c.byTarget[s.Address]
-	if delete(t, s); len(t) == 0 {
+	delete(t, s)
+	if len(t) == 0 {
 		delete(c.byTarget, s.Address)
 	}
 	if s.idle() {
@@ -337,6 +339,8 @@ func (c *Checker) worker(s *state) {
 	}
 }
 
+// check runs one health check on a worker, records the result and schedules the next check. It discards the result if
+// the probe was removed meanwhile.
 func (c *Checker) check(s *state) {
 	result := c.runWithFallback(s.Probe, s.fallback)
 	now := time.Now()
@@ -403,7 +407,9 @@ func (c *Checker) align(now time.Time, delay, interval time.Duration) time.Durat
 	return aligned
 }
 
-// nextStatus returns the status that follows from the latest results.
+// nextStatus returns the status that follows from the latest results. Normally, Rise passes or Fall failures in a row
+// change it. One result is enough while a Hint predicts the change. The last healthy Node of a Local Service stays
+// Healthy while it waits for another (see awaitsSuccessor).
 func (s *state) nextStatus(now time.Time) lb.HealthStatus {
 	switch hinted := s.hint.active(now); {
 	case s.Err == nil:
@@ -436,7 +442,9 @@ func (c *Checker) setStatus(s *state, status lb.HealthStatus, now time.Time) {
 	wake.Signal(c.changed)
 }
 
-// earlyDelay returns the delay until the next check, if that should not wait for the interval.
+// earlyDelay returns the delay until the next check and true, if that should not wait for the interval. This is so
+// for a failing target that is suspected to be down, and while a change is expected. It also lengthens the cooldown
+// after a false alarm, so that failing clients cannot cause a flood of checks.
 func (s *state) earlyDelay(now time.Time) (time.Duration, bool) {
 	switch {
 	case s.Err != nil && s.suspect && s.Status != lb.Unhealthy:

@@ -29,4 +29,6 @@
 // Each check uses a new connection and closes it with a reset to avoid TIME_WAIT. If the port
 // expects the PROXY protocol, the check sends a header without a client address: UNKNOWN in version
 // 1, LOCAL in version 2.
+//
+// A probe is one check of one target address. Start reading at Checker.SetProbes and Checker.check.
 package health

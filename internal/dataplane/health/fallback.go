@@ -62,6 +62,8 @@ type portHistory struct {
 	checks int
 }
 
+// record remembers the result of a check, from which later checks decide whether and how to try the Node's node
+// ports.
 func (h *portHistory) record(r checkResult, now time.Time) {
 	h.last = r
 	h.checks++
@@ -144,8 +146,10 @@ type fallbackRun struct {
 	connections int
 }
 
-// planFallback returns nil if s has no node ports or its health port is conclusive. The first failure
-// of that port therefore counts, but one failure does not remove a Node. The caller must hold c.mu.
+// planFallback decides whether the next check of a Node also tries its node ports, and which ones. They show whether
+// the Node still forwards while its health port is down, for example while kube-proxy restarts. It returns nil if s
+// has no node ports, or if the health port's last answer was conclusive. The first failure of that port therefore
+// counts, but one failure does not remove a Node. The caller must hold c.mu.
 func (c *Checker) planFallback(s *state, now time.Time) *fallbackRun {
 	if s.Check.Lenient {
 		return nil
@@ -228,7 +232,9 @@ func (c *Checker) runWithFallback(p lb.Probe, f *fallbackRun) checkResult {
 
 var errNodePortClosed = errors.New("connection refused on a node port that is open on another Node")
 
-// judgeClosedNode returns the verdict for a Node on which no TCP node port accepted a connection.
+// judgeClosedNode decides on a Node whose health port failed, and on which no TCP node port accepted a connection. It
+// returns nil if the Node should get traffic anyway. The Node must at least have responded. Closed ports can then be
+// harmless, as for Services without Pods, so it compares them with those of another Node.
 func (c *Checker) judgeClosedNode(check lb.Check, f *fallbackRun, healthErr error, refused []uint16, other portResults) error {
 	healthRefused := errors.Is(healthErr, syscall.ECONNREFUSED)
 	if healthRefused {

@@ -125,6 +125,8 @@ func (h *host) close() {
 	}
 }
 
+// markSilent makes the healthy probes of hosts that ignored a heartbeat Unhealthy at once, without waiting for their
+// checks to fail. It also starts frequent checks, so that a host that comes back soon gets traffic again.
 func (c *Checker) markSilent(hosts []*host) {
 	now := time.Now()
 	c.mu.Lock()
@@ -148,6 +150,8 @@ func (c *Checker) markSilent(hosts []*host) {
 // process is stalled.
 type socket int
 
+// startHandshake sends a SYN for a heartbeat, and does not wait for the answer. After an immediate error, the result
+// is not pending, so that a local failure does not make the target look dead.
 func startHandshake(to netip.AddrPort) handshake {
 	fd, address, err := newSocket(to)
 	if err != nil {

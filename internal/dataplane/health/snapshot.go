@@ -27,6 +27,7 @@ func (s *snapshot) set(p lb.Probe, v lb.HealthStatus) {
 	m[p.Address] = v
 }
 
+// get returns the current statuses. It applies the pending changes to a copy, because callers keep earlier results.
 func (s *snapshot) get() lb.Health {
 	if len(s.pending) == 0 {
 		return s.health

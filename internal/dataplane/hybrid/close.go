@@ -35,6 +35,8 @@ func (d *Dataplane) Close(ctx context.Context) error {
 	return errors.Join(holdErr, userSpaceErr, d.Kernel.Close(ctx))
 }
 
+// serveUntilIdle delays the shutdown, while the user space listeners keep accepting clients, until they have no
+// connections or only finalDrain is left. It returns at once if ctx has no deadline.
 func (d *Dataplane) serveUntilIdle(ctx context.Context) {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -14,4 +14,6 @@
 //
 // Close leaves the user space ports in a state in which the host drops SYNs. Clients retransmit them
 // until the next process listens.
+//
+// Start reading at Dataplane.Apply.
 package hybrid

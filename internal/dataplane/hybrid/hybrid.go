@@ -191,7 +191,8 @@ func (d *Dataplane) keepAddresses(next *split) {
 	}
 }
 
-// findLingeringAddresses updates d.lingering after an Apply. The caller must hold d.mu.
+// findLingeringAddresses finds the host addresses that user space frontends no longer need after an Apply. They stay
+// on the host until their connections have drained. The caller must hold d.mu.
 func (d *Dataplane) findLingeringAddresses() {
 	needed := d.applied.Load().addresses()
 	d.lingering = map[netip.Addr]bool{}
@@ -203,7 +204,8 @@ func (d *Dataplane) findLingeringAddresses() {
 	d.releaseDrainedAddresses()
 }
 
-// releaseDrainedAddresses releases the lingering addresses without connections. The caller must hold d.mu.
+// releaseDrainedAddresses lets the kernel data plane remove the addresses of former user space frontends from the
+// host, once their last connections have ended. The caller must hold d.mu.
 func (d *Dataplane) releaseDrainedAddresses() {
 	if len(d.lingering) == 0 {
 		return

@@ -68,8 +68,9 @@ type tenantParts struct {
 	assigned          []netip.Addr
 }
 
-// splitTenant leaves all Groups in the kernel's part, so that connections from before a move still
-// follow the drains of their targets.
+// splitTenant divides a tenant's frontends and their pools between the kernel and user space. The user space
+// frontends lose AssignAddress, because the kernel's data plane adds their addresses. All Groups stay in the kernel's
+// part, so that connections from before a move still follow the drains of their targets.
 func splitTenant(t *lb.Snapshot) tenantParts {
 	if !slices.ContainsFunc(t.Frontends, (*lb.Frontend).NeedsUserSpace) {
 		return tenantParts{kernel: t}

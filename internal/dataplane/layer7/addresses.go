@@ -45,7 +45,9 @@ func (d *Dataplane) prepareListeners(in *lb.Config) []lb.Problem {
 	return problems
 }
 
-// ensureAddress adds the frontend's address to the host, if the frontend needs that.
+// ensureAddress adds the frontend's address to the host if the frontend asks for that, so that a listener can bind
+// it. If an HTTP data plane has already added the address, it only makes sure that the host's own ports are closed
+// there.
 func (d *Dataplane) ensureAddress(f *lb.Frontend, listHost func() (map[netip.Addr]bool, error)) error {
 	if !f.AssignAddress {
 		return nil
@@ -112,7 +114,8 @@ func (d *Dataplane) syncAddresses() error {
 	return errors.Join(errs...)
 }
 
-// mayHaveConnections reports whether a removed listener on address is draining, or may still be open.
+// mayHaveConnections reports whether a removed listener on address is draining, or may still be open. syncAddresses
+// keeps such an address on the host, because removing it would break those connections.
 func (d *Dataplane) mayHaveConnections(address netip.Addr) bool {
 	for x := range d.drains {
 		if x.at.Addr() == address {

@@ -43,8 +43,10 @@ type verdict struct {
 	usage    map[lb.TenantID]dataplane.Usage
 }
 
-// decide takes the open connections by the owner of their listener, and the number that the Server can
-// carry.
+// decide runs one round of the connection limits. It returns the connections to reset, what the Server must refuse
+// for each tenant, and each tenant's usage. open holds the client connections by the tenant that owns their listener,
+// and capacity is the number that the Server can carry. A tenant is limited by its quota and by its share of
+// capacity.
 func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantID][]connection, load Load, capacity int) verdict {
 	a.record(open)
 	v := verdict{
@@ -114,7 +116,8 @@ func (a *admission) admit(connections []connection) {
 	}
 }
 
-// record starts a round.
+// record starts a round. It notes in which round each open connection first appeared, so that the limits can reset
+// the newest ones, and it forgets the closed connections.
 func (a *admission) record(open map[lb.TenantID][]connection) {
 	a.round++
 	firstSeen := make(map[connection]int, len(a.firstSeen))
@@ -126,8 +129,9 @@ func (a *admission) record(open map[lb.TenantID][]connection) {
 	a.firstSeen = firstSeen
 }
 
-// limitTenant resets only connections that are new in this round, so a lower limit closes nothing that
-// was admitted before. Neither does a restart of the proxy.
+// limitTenant adds to v the resets and refusals that keep a tenant within limit, and its usage. own holds the
+// connections to the tenant's own listeners. It resets only connections that are new in this round, so neither a
+// lower limit nor a restart of the proxy closes an established connection.
 func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []connection, load TenantLoad) {
 	connections := len(own) + load.SharedConnections
 	rejected := a.usage[id].Rejected
@@ -206,7 +210,8 @@ func (a *admission) isUntrusted(c connection) bool {
 	return !a.trusted[c.local].Contains(c.remote.Addr())
 }
 
-// fairShare returns the highest limit per client with which all connections fit in the budget.
+// fairShare returns the highest limit per client with which all connections fit in the budget, or math.MaxInt if they
+// fit without one. For example, clients with 2, 10 and 50 connections and a budget of 20 get the limit 9.
 func fairShare(clients [][]connection, budget int) int {
 	slices.SortFunc(clients, func(x, y []connection) int { return cmp.Compare(len(x), len(y)) })
 	for i, connections := range clients {

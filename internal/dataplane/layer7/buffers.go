@@ -165,7 +165,9 @@ type bufferVerdict struct {
 	report  bool
 }
 
-// decide takes the Server's sockets and its last reports.
+// decide runs one round of the memory limit, which keeps slow downloads and uploads from exhausting the Server's
+// memory. From the Server's sockets and its reports about long requests, it returns the connections to reset, the
+// tenants that get no new requests, and whether the Server must keep reporting.
 func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, requests []LongRequest, now time.Time) bufferVerdict {
 	percentOfLimit := func(percent int) int64 { return load.MemoryLimit * int64(percent) / 100 }
 	v := bufferVerdict{resets: map[connection]bool{}, refused: map[lb.TenantID]bool{}}
@@ -238,9 +240,11 @@ func (b *bufferLimiter) lingeringBytes(now time.Time) (bytes int64) {
 	return bytes
 }
 
-// endBrokenRequests resets the remaining socket of each request that has lost one, and returns the other
-// requests. A socket that is reset leaves the socket table, although it may still hold memory. If a peer has
-// reset it, the request can be finishing normally, so it ends only if such memory has accumulated.
+// endBrokenRequests finds the requests that have lost either their client socket or their backend socket, and adds
+// the remaining socket to v.resets. Envoy may not notice the loss, and would then keep the request's buffers. If a
+// peer rather than the proxy has closed the socket, the request may be finishing normally. It is then reset only if
+// hasHiddenMemory, which means that the Server holds much more socket memory than the kernel's socket table shows.
+// The result holds the intact requests.
 func (b *bufferLimiter) endBrokenRequests(
 	v *bufferVerdict, sockets map[connection]serverSocket, requests []LongRequest, hasHiddenMemory bool, now time.Time,
 ) (intact []LongRequest) {
@@ -282,7 +286,9 @@ func (b *bufferLimiter) endBrokenRequests(
 	return intact
 }
 
-// transfersOf groups the sockets by the reported requests. It omits those that are already being reset.
+// transfersOf groups the sockets into transfers, so that the limiter knows how much memory each reset would free. A
+// transfer is a client connection with its reported requests and their backend connections, or a single socket
+// without a report. Sockets that are already in resets are omitted.
 func transfersOf(
 	sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool, bufferedByteCost int64,
 ) (transfers []*transfer) {
@@ -408,7 +414,8 @@ func sortHeaviestFirst(transfers []*transfer) {
 	})
 }
 
-// updateUsage replaces b.usage, whose previous value other goroutines may be reading.
+// updateUsage computes the buffered bytes and the total resets of each tenant, for Dataplane.BufferUsage. It builds a
+// new map, because other goroutines may be reading the previous one.
 func (b *bufferLimiter) updateUsage(transfers, ended []*transfer) {
 	usage := make(map[lb.TenantID]dataplane.BufferUsage, len(b.usage))
 	for id, previous := range b.usage {

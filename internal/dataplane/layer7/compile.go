@@ -60,7 +60,9 @@ func newCompiler(o Options, support lb.HTTPSupport) *compiler {
 	return &compiler{proxy: o.Proxy, support: support, socket: publicSocket, last: &Config{}}
 }
 
-// compile returns the Config and the problems of the Routes that cannot be served.
+// compile converts the proxy's configuration to the Config for the Server: one Listener for each HTTP frontend, with
+// its merged hosts, and the backends and certificates that they need. It also returns the problems of the Routes and
+// frontends that cannot be served. Unchanged parts keep their pointers, so that the Server can skip them.
 func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	out := &Config{
 		Backends:     make(map[lb.BackendID]*Backend, len(c.last.Backends)),
@@ -225,7 +227,8 @@ func (c *compiler) lastListener(id lb.FrontendID) *Listener {
 	return c.last.Listeners[i]
 }
 
-// mergeHosts returns the hosts of a frontend. toggled is the result of toggledCertificates.
+// mergeHosts merges the Routes of a frontend into one Host for each hostname, and reuses the unchanged hosts of the
+// previous Config. toggled holds the certificates that have appeared or disappeared since then.
 func (c *compiler) mergeHosts(f *lb.Frontend, routes []lb.Attachment, toggled map[lb.CertificateID]bool) lb.MergedHosts {
 	port := lb.HTTPPort{
 		Number:         f.ID.Port,
@@ -243,7 +246,8 @@ func (c *compiler) mergeHosts(f *lb.Frontend, routes []lb.Attachment, toggled ma
 	return previous.Update(routes, port, toggled)
 }
 
-// toggledCertificates returns the certificates that are in only one of the maps.
+// toggledCertificates returns the certificates that are in only one of the maps. The hosts that name them must be
+// merged again. A certificate that was only renewed does not count.
 func toggledCertificates(before, after map[lb.CertificateID]*Certificate) map[lb.CertificateID]bool {
 	toggled := map[lb.CertificateID]bool{}
 	for id := range before {

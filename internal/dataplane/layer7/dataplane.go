@@ -121,7 +121,8 @@ func (d *Dataplane) Observe() dataplane.Observation {
 	return d.observation
 }
 
-// Track implements dataplane.HTTP.
+// Track implements dataplane.HTTP. It records the newest configuration, and reports whether the changes can affect
+// HTTP traffic. Changes to the targets of tenants without Routes, for example, need no Apply.
 func (d *Dataplane) Track(next *lb.Config, changes lb.Changes) bool {
 	previous := d.latest.Swap(next)
 	if previous == nil || len(changes.HTTPFrontends)+len(changes.Routes) > 0 {
@@ -142,7 +143,9 @@ func (d *Dataplane) Track(next *lb.Config, changes lb.Changes) bool {
 		slices.ContainsFunc(changes.Groups, func(c lb.GroupChange) bool { return routed[c.Tenant] })
 }
 
-// Apply implements dataplane.HTTP.
+// Apply implements dataplane.HTTP. It makes the Server serve next, and starts to track the draining of removed
+// listeners and targets. If another program has taken a listener's private port, it tries once more with a different
+// port.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Config) ([]lb.Problem, error) {
 	config, err := d.apply(ctx, next)
 	if err == nil && d.moveBlockedListeners(config) {
@@ -199,6 +202,8 @@ func (d *Dataplane) takeCertificates() (map[lb.CertificateID]*Certificate, bool)
 	return d.certificates, changed
 }
 
+// watch runs until ctx is done. It asks the proxy for another Apply when the Server's state changes, for example
+// because Envoy has stopped, and it periodically counts the connections that are draining.
 func (d *Dataplane) watch(ctx context.Context) {
 	tick := time.NewTicker(countInterval)
 	defer tick.Stop()
@@ -214,7 +219,8 @@ func (d *Dataplane) watch(ctx context.Context) {
 	}
 }
 
-// CountConnections implements dataplane.ConnectionCounter.
+// CountConnections implements dataplane.ConnectionCounter. It counts the client connections of all HTTP listeners in
+// the kernel's socket table, except those whose source is the listener's own address.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

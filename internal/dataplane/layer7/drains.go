@@ -29,7 +29,8 @@ type drain struct {
 	target   lb.TargetKey
 }
 
-// trackDrains records the removed listeners and the draining targets, once the Server has confirmed c.
+// trackDrains records the removed listeners and the draining targets, once the Server has confirmed c. Each gets a
+// deadline when it first appears, and count then follows its connections until they end.
 func (d *Dataplane) trackDrains(in *lb.Config, c *Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,8 +85,9 @@ func drainingTargets(in *lb.Config, c *Config) map[drain]time.Duration {
 	return timeouts
 }
 
-// count updates the observation, cuts the connections whose time is up, and removes the addresses
-// that are no longer used. The kernel's socket table is the source, so it works for every Server.
+// count counts the connections of removed listeners and draining targets, and publishes the result for Observe. It
+// also resets the connections of a listener whose drain has timed out, and removes unused addresses from the host. It
+// reads the kernel's socket table, so it works for every Server.
 func (d *Dataplane) count() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -117,6 +119,8 @@ func (d *Dataplane) count() {
 	}
 }
 
+// observationOf converts the connection count of each drain to the result of Observe, which tells the proxy which
+// removed frontends and draining targets are still in use.
 func observationOf(open map[drain]int64) dataplane.Observation {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for x, n := range open {

@@ -7,8 +7,10 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// failOver returns r without the shares that get no requests because of their priority. It returns r
-// itself if that has no priorities, and previous if the result is equal to it.
+// failOver applies the priorities of a Route's backends, so that a standby backend gets requests only while the
+// preferred ones have no eligible target. It returns a copy of r whose rules lack the unused shares (entries of
+// Rule.Split). To keep pointers stable, it returns r itself if that has no priorities, and previous if the result is
+// equal to it.
 func failOver(r, previous *lb.Route, s *lb.Snapshot, health lb.Health) *lb.Route {
 	if !usesPriorities(r) {
 		return r

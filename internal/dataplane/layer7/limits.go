@@ -105,6 +105,8 @@ type limitSettings struct {
 // sharedListener is the owner of a listener that serves the hosts of other tenants.
 const sharedListener lb.TenantID = ""
 
+// newLimitSettings extracts what the enforceLimits goroutine needs from a configuration: each tenant's quota, and for
+// each listener its owner and the peers that are exempt from the limit per client.
 func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 	s := &limitSettings{
 		quotas:  map[lb.TenantID]lb.Limits{},
@@ -218,6 +220,10 @@ func (d *Dataplane) enforceLimits(ctx context.Context) {
 	}
 }
 
+// limitOnce is one round of enforceLimits. It lists the Server's sockets, and applies the limits on buffer memory,
+// concurrent requests and connections. It then resets the connections above a limit, and tells the Server what to
+// refuse for each tenant. Listing sockets is expensive, so it skips the round while the Server's own counts are far
+// below all limits.
 func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	settings := d.limitSettings.Load()
 	if settings == nil || len(settings.owners)+len(l.connections.firstSeen)+len(l.connections.usage) == 0 {
@@ -293,7 +299,9 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	return err
 }
 
-// heavyRequests returns the requests of the clients that must make room at a tenant's limit, and reports them.
+// heavyRequests returns the requests to reset when a few clients use up a tenant's limit on concurrent requests. It
+// logs that, and records their Routes for Shortages. It spares requests whose client address is that of a trusted
+// proxy, which stands for many clients.
 func (d *Dataplane) heavyRequests(l *limiters, settings *limitSettings, open map[connection]serverSocket, requests []LongRequest) []LongRequest {
 	candidates := slices.DeleteFunc(slices.Clone(requests), func(r LongRequest) bool {
 		_, isOpen := open[r.clientSide()]
@@ -315,7 +323,8 @@ func (d *Dataplane) heavyRequests(l *limiters, settings *limitSettings, open map
 	return ended
 }
 
-// publishBufferUsage tells the administrator and the owners of the Routes about a round.
+// publishBufferUsage publishes the result of a round of the memory limit. It stores each tenant's usage for
+// BufferUsage, records the Routes that lost connections for Shortages, and logs a rate-limited warning.
 func (d *Dataplane) publishBufferUsage(l *limiters, settings *limitSettings, v bufferVerdict) {
 	usage := l.buffers.usage
 	maps.DeleteFunc(usage, func(id lb.TenantID, u dataplane.BufferUsage) bool {
@@ -344,6 +353,8 @@ var _ dataplane.ShortageReporter = (*Dataplane)(nil)
 // Shortages implements dataplane.ShortageReporter. It returns the Routes that have lost connections at a limit.
 func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.shortages.Recent() }
 
+// serverLoad asks the Server what each tenant uses. answered is false if the Server cannot report that, fails, or is
+// too slow.
 func (d *Dataplane) serverLoad(ctx context.Context) (load Load, answered bool) {
 	limiter, ok := d.o.Server.(TenantLimiter)
 	if !ok {

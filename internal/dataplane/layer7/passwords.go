@@ -20,7 +20,8 @@ func (d *Dataplane) currentPasswords() map[lb.CertificateID]*lb.Passwords {
 	return d.passwords
 }
 
-// passwordProblems reports the first rule of r whose password file lets nobody in.
+// passwordProblems returns a problem for the first rule of r whose password file is missing or has no usable user.
+// Such a rule refuses every password, and the problem tells the Route's owner why.
 func passwordProblems(tenant lb.TenantID, r *lb.Route, files map[lb.CertificateID]*lb.Passwords) []lb.Problem {
 	problem := func(reason, message string) []lb.Problem {
 		route := lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(tenant), Name: r.Name}

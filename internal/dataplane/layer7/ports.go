@@ -48,6 +48,7 @@ func (d *Dataplane) formerPort(id lb.FrontendID) uint16 {
 	return d.opened[id].Port()
 }
 
+// releaseOtherPorts frees the private ports of the frontends that have been removed. The caller must hold d.mu.
 func (d *Dataplane) releaseOtherPorts(keep []*lb.Frontend) {
 	kept := make(map[lb.Socket]bool, len(keep))
 	for _, f := range keep {

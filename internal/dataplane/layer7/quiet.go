@@ -26,7 +26,8 @@ type listingPacer struct {
 	wasQuiet bool
 }
 
-// canSkipRound reports whether l.load rules out that a round would reset or refuse anything.
+// canSkipRound reports whether the Server's own counts in l.load are so far below all limits that limitOnce need not
+// list the sockets, which is expensive.
 func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
 	load := l.load
 	if load.MemoryLimit == 0 || !l.listings.wasQuiet || now.After(l.listings.next) {

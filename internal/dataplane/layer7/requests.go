@@ -40,8 +40,9 @@ func newRequestLimiter() *requestLimiter {
 	return &requestLimiter{inspections: map[lb.TenantID]inspection{}}
 }
 
-// update starts an inspection for each tenant whose requests are refused at a limit. It returns whether the
-// Server must report its long requests.
+// update starts an inspection for each tenant whose requests are being refused at a limit. An inspection is a period
+// in which the proxy looks for the clients that hold most of the tenant's requests. update returns true while any is
+// running, because the Server must then report its long requests.
 func (l *requestLimiter) update(load Load, usage map[lb.TenantID]dataplane.Usage, now time.Time) (report bool) {
 	maps.DeleteFunc(l.inspections, func(_ lb.TenantID, i inspection) bool { return now.After(i.next) })
 
@@ -66,8 +67,9 @@ func (l *requestLimiter) update(load Load, usage map[lb.TenantID]dataplane.Usage
 	return report
 }
 
-// decide returns the requests whose client connections must be reset. It takes the requests whose connections
-// are open and whose clients are known.
+// decide returns the requests whose client connections must be reset, so that one client cannot use up a tenant's
+// request limit. It considers only the tenants for which update has started an inspection, and extends that if it
+// finds such a client. Pass only requests whose connections are open and whose clients are known.
 func (l *requestLimiter) decide(requests []LongRequest, now time.Time) (ended []LongRequest) {
 	byTenant := map[lb.TenantID][]LongRequest{}
 	for _, r := range requests {

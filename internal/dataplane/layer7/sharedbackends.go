@@ -35,7 +35,9 @@ type sharingRoute struct {
 	pools []*lb.Pool
 }
 
-// shareBackends returns served.sharing if that is up to date.
+// shareBackends rewrites a Route's rules to refer to backend IDs that are derived from the pools' settings. Routes
+// that lead to the same Service then share one Backend, which saves the Server memory and connections. It returns the
+// cached served.sharing if that is up to date.
 func shareBackends(served servedRoute, snapshot *lb.Snapshot) sharingRoute {
 	if served.sharing.original == served.active && served.sharing.usesPoolsOf(snapshot) {
 		return served.sharing
@@ -70,8 +72,9 @@ func (r sharingRoute) usesPoolsOf(snapshot *lb.Snapshot) bool {
 	return true
 }
 
-// exclusivePools returns the pools that keep a Backend of their own. Those have their own problems or limits,
-// or connections and sessions that must survive a change of their settings.
+// exclusivePools returns the pools of r that must not share a Backend with other Routes, such as those of mirrors,
+// verified TLS or session affinity. They have their own problems or limits, or connections and sessions that must
+// survive a change of their settings.
 func exclusivePools(r *lb.Route) map[lb.PoolID]bool {
 	pools := mirrorsOf(r)
 	for id, backend := range r.Backends {
@@ -100,6 +103,8 @@ func hostsWithUnlisted(r *lb.Route) []lb.VirtualHost {
 	return append(slices.Clip(r.Hosts), *r.Unlisted)
 }
 
+// exclusiveBackends returns the backends that a rule cannot share with other Routes: its authenticator, its error
+// pages, and its destinations if it authenticates. See exclusivePools.
 func exclusiveBackends(rule *lb.Rule) (ids []lb.BackendID) {
 	if rule.Authenticates() {
 		ids = rule.Destinations() // A request can wait for a minute, and then needs the same ID.

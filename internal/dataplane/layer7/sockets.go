@@ -103,6 +103,8 @@ func diagRequest(family byte, states uint32, id []byte) []byte {
 	return request
 }
 
+// parseSocket decodes one entry of a sock_diag dump: an inet_diag_msg, and the attribute with the socket's memory
+// use.
 func parseSocket(family byte, message []byte, attrs nl.Attrs) socket {
 	s := socket{
 		state:  1 << message[messageState],

@@ -45,7 +45,9 @@ type servedRoute struct {
 	extraRequests map[lb.PoolID]int
 }
 
-// tenant returns the state of a tenant that has Routes. Unchanged Routes and backends keep their pointers.
+// tenant compiles the part of the Config that depends on only one tenant: its Routes in the form in which the Server
+// can serve them, their backends, and their problems. Unchanged Routes and backends keep their pointers, so that the
+// Server can skip them.
 func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	snapshot := in.config.Tenants[id]
 	previous := cmp.Or(c.tenants[id], &tenantState{})
@@ -120,8 +122,9 @@ func (c *compiler) tenant(id lb.TenantID, in compileInput) *tenantState {
 	return t
 }
 
-// canReuse reports whether a backend of r is as in previous, provided that the health of its targets is, and
-// that it is no mirror.
+// canReuse reports whether a Backend of the previous Config is still correct for a pool of r, which saves selecting
+// its endpoints again. The caller must check that no target's health has changed, and that no rule mirrors to the
+// pool.
 func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, poolID lb.PoolID, id lb.BackendID) bool {
 	old := previous.backends[id]
 	if old == nil || old.Backend != r.Backends[poolID] || old.Verify != nil || old.MaxMirrored > 0 {
@@ -137,6 +140,7 @@ func (t *tenantState) canReuse(previous *tenantState, r *lb.Route, poolID lb.Poo
 	return sameTargets && previous.maxEndpoints == t.maxEndpoints && before.Limits.Connections == now.Limits.Connections
 }
 
+// mirrorsOf returns the pools to which r sends copies of requests.
 func mirrorsOf(r *lb.Route) map[lb.PoolID]bool {
 	pools := map[lb.PoolID]bool{}
 	for _, h := range r.Hosts {
@@ -149,6 +153,9 @@ func mirrorsOf(r *lb.Route) map[lb.PoolID]bool {
 	return pools
 }
 
+// extraRequestsOf returns Backend.ExtraRequests for each pool of r where it is positive. A rule that enlarges
+// requests, for example with long headers, needs more memory for each, so its requests count several times toward the
+// tenant's limit.
 func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 	rules := map[*lb.Rule]bool{} // The hostnames of a virtual host share their rules.
 	for _, h := range hostsWithUnlisted(r) {
@@ -178,6 +185,8 @@ func extraRequestsOf(r *lb.Route) map[lb.PoolID]int {
 	return pools
 }
 
+// backend builds the Backend for a pool of r. Its endpoints are the pool's eligible targets, or a subset if there are
+// too many. Each proxy picks its own subset, unless the backend has session affinity.
 func (c *compiler) backend(id lb.BackendID, r *lb.Route, poolID lb.PoolID, maxEndpoints int, in compileInput) *Backend {
 	snapshot := in.config.Tenants[id.Tenant]
 	b := &Backend{

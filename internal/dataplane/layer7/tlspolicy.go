@@ -28,6 +28,9 @@ func tlsPolicyProblems(config *Config, attached map[lb.FrontendID][]lb.Attachmen
 	return problems
 }
 
+// checkTLSPolicies returns an error for the Route's owner if the TLS versions and ciphers that a Route asks for do
+// not work on l: either an older Route's settings take precedence, or the oldest allowed version cannot be used with
+// the certificates.
 func (c *Config) checkTLSPolicies(l *Listener, a lb.Attachment) error {
 	for _, declared := range a.Route.Listeners {
 		if declared.Port != l.ID.Port {
@@ -63,7 +66,8 @@ func (c *Config) checkTLSPolicies(l *Listener, a lb.Attachment) error {
 	return nil
 }
 
-// checkHandshake returns an error if a version that the policy allows works with none of the certificates.
+// checkHandshake returns an error if the oldest TLS version that the policy allows works with none of the
+// certificates, for example because all its cipher suites need an RSA key and the certificate has an ECDSA key.
 func (c *Config) checkHandshake(host string, policy lb.TLSPolicy, certificates []lb.CertificateID) error {
 	var keys []x509.PublicKeyAlgorithm
 	for _, id := range certificates {

@@ -18,7 +18,8 @@ type routeCloser struct {
 	problems []lb.Problem
 }
 
-// routesFor returns the Routes as f must serve them.
+// routesFor returns the Routes as f must serve them. They differ from routes only if f cannot see the addresses of
+// its clients, for example behind an external load balancer. See closeRoute.
 func (c *routeCloser) routesFor(f *lb.Frontend, routes []lb.Attachment) []lb.Attachment {
 	if f.ClientUnknown == "" {
 		return routes
@@ -31,6 +32,8 @@ func (c *routeCloser) routesFor(f *lb.Frontend, routes []lb.Attachment) []lb.Att
 	return out
 }
 
+// closeRoute returns the variant of a Route for a frontend that cannot see client addresses, in which restrictions by
+// address fail closed. It records one problem that tells the Route's owner the effect and its cause.
 func (c *routeCloser) closeRoute(a lb.Attachment, cause string) *lb.Route {
 	if closed, ok := c.current[a.Route]; ok {
 		return closed.route

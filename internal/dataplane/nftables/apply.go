@@ -17,8 +17,9 @@ import (
 // rejected objects.
 const maxRejections = 50
 
-// Recover implements dataplane.Dataplane. It reads the table that a previous process left in the
-// kernel.
+// Recover implements dataplane.Dataplane. It reads the table that a previous process left in the kernel. It returns
+// how the table differs from checkpoint. It also copies each port's class and frontend ID from checkpoint, because a
+// later drain needs them.
 func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane.Drift, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -66,7 +66,8 @@ type round struct {
 	owners        map[lb.Socket]lb.FrontendID
 }
 
-// userOf returns a load balancer without a name if the connection has outlived its port.
+// userOf returns the load balancer and client that a conntrack entry counts toward. The load balancer has no name if
+// its port was removed or now belongs to another tenant.
 func (r *round) userOf(f *flow) user {
 	tenant := r.tenantsByMark[f.mark.withoutState()]
 	u := user{
@@ -103,7 +104,10 @@ func (a *arbiter) excesses(usage map[lb.TenantID]dataplane.Usage, overflow int) 
 	return excesses
 }
 
-// settle returns the set elements that refuse the heaviest users, and closes the excess. It updates ports.
+// settle handles the tenants at their connection limit, and the target ports that are short of source ports. It
+// returns the set elements that refuse new connections of the heaviest load balancers and clients, and closes some of
+// their connections to make room for the others. excesses is the number to close for each tenant. settle updates
+// ports.
 func (a *arbiter) settle(excesses map[lb.TenantID]int, ports sourcePortCounter) (blockList, error) {
 	r := &round{tenants: map[lb.TenantID]*contest{}, paths: map[targetPath]*contest{}}
 	for id := range excesses {
@@ -148,8 +152,10 @@ func (a *arbiter) settle(excesses map[lb.TenantID]int, ports sourcePortCounter) 
 	return refused, a.collect(r, ports)
 }
 
-// shareSourcePorts refuses a crowd only if a lighter load balancer uses the same target port. Otherwise the
-// crowd may use all ports, and the fault SourcePortsExhausted then lets a peer take over.
+// shareSourcePorts decides whom to refuse and how many entries to free when masquerading runs short of source ports
+// toward one target port. A load balancer whose load comes from many light clients is refused only if a lighter load
+// balancer uses the same target port. Otherwise it may use all ports, and the fault SourcePortsExhausted then lets a
+// peer take over.
 func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsage) {
 	ranges := a.layout.sourcePorts
 	c.spare = usage.ports - ranges.ceiling()
@@ -168,7 +174,8 @@ func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsa
 	c.spare -= excess
 }
 
-// refuse adds the ports of crowded load balancers, and the heavy clients of others.
+// refuse adds set elements to refused for the result of holdings.heaviest. A heavy client is refused at the ports
+// that it uses. A crowded load balancer, where no few clients cause the load, refuses all clients at its busy ports.
 func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, crowded map[party]bool) {
 	for u, sockets := range c.sockets {
 		isRefused := clients[u] || crowded[u.loadBalancerParty()]
@@ -189,7 +196,8 @@ func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, c
 	}
 }
 
-// collect closes the connections that the users owe, and deletes spare entries.
+// collect frees the resources that have run out. It closes as many connections of each user as contest.debts says. To
+// free source ports, it also deletes the entries of closed connections and unanswered UDP flows.
 func (a *arbiter) collect(r *round, ports sourcePortCounter) error {
 	var queue flowQueue
 	err := a.dump(func(f *flow) {

@@ -162,6 +162,8 @@ func (h *hostAddresses) add(addresses []netip.Addr) map[netip.Addr]error {
 	return failed
 }
 
+// addOne adds a to the host unless the host has it. If this data plane added it earlier, addOne only makes sure that
+// its unused ports are closed, so that it exposes no daemon of the host.
 func (h *hostAddresses) addOne(a netip.Addr, listHost func() (map[netip.Addr]bool, error)) error {
 	if h.owned[a] {
 		return h.ports.CloseAddress(h.owner, a)
@@ -194,6 +196,7 @@ func (h *hostAddresses) remove(addresses []netip.Addr) {
 	}
 }
 
+// removeAll removes every address that this data plane has added to the host, in this process or an earlier one.
 func (h *hostAddresses) removeAll() error {
 	if err := h.load(); err != nil {
 		return err

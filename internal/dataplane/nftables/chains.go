@@ -176,6 +176,8 @@ func (l *layout) baseChains(w *ruleWriter) []nft.Chain {
 	}
 }
 
+// preroutingFilterChain sees every incoming packet before DNAT. It counts traffic, drops invalid packets, resets the
+// connections that a scan has terminated, and keeps a reused client port from leading to a failed target.
 func (l *layout) preroutingFilterChain() nft.Chain {
 	c := nft.FilterChain("prerouting_filter", unix.NF_INET_PRE_ROUTING, netfilter.PriorityMainFilter)
 	if !l.disableCounters {
@@ -201,6 +203,7 @@ func (l *layout) outputFilterChain() nft.Chain {
 	return c
 }
 
+// preroutingChain returns the NAT chain that sends new connections from the network to their load balancer's targets.
 func (l *layout) preroutingChain() nft.Chain {
 	c := nft.NATChain("prerouting", unix.NF_INET_PRE_ROUTING, netfilter.PriorityMainDNAT)
 	l.addFrontendRules(&c)
@@ -237,6 +240,8 @@ func (l *layout) addFrontendRules(c *nft.Chain) {
 	}
 }
 
+// postroutingChain returns the NAT chain that decides which connections to masquerade. A connection that preserves
+// the client's address is masqueraded only if its replies could otherwise bypass this host.
 func (l *layout) postroutingChain() nft.Chain {
 	c := nft.NATChain("postrouting", unix.NF_INET_POST_ROUTING, netfilter.PriorityMainSNAT)
 	c.Add(markBitsAreNot(markMask|markPreserveSource, markBase|markPreserveSource), nft.Goto(chainSourceNAT))

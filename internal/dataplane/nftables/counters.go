@@ -132,6 +132,8 @@ func (r *counterReader) close() {
 	r.closed = true
 }
 
+// readKernel returns the traffic counters of the directly forwarded ports, and of the translated ports that have had
+// traffic.
 func (r *counterReader) readKernel() ([]telemetry.Sample, error) {
 	if !r.configured.Load() {
 		return nil, dataplane.ErrNotConfigured

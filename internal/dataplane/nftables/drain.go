@@ -221,6 +221,9 @@ func (d *drainTracker) update(model *tableModel, changes *lb.Changes, replaced r
 	d.requestScan()
 }
 
+// updateTargetDrain starts, updates or cancels the drain of one target after its group has changed. A drain that is
+// already running keeps its start time, so that an update does not extend the timeout. t identifies the group in
+// conntrack marks, and g may be nil.
 func (d *drainTracker) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
 	key := drainingTargetKey{t, m.Key.Address}
 	old := d.targets[key]

@@ -71,7 +71,8 @@ func newFloodProtection(log *slog.Logger, main *layout, conns *connections, tabl
 	}
 }
 
-// step does the work that is due. entries is the size of the conntrack table, and own estimates Fairlead's part of it.
+// step looks for a SYN flood if enough conntrack entries exist and the next count is due, and updates the ports that
+// the SYN proxy protects. entries is the size of the conntrack table, and own estimates Fairlead's part of it.
 func (p *floodProtection) step(config *lb.Config, entries, own int) error {
 	// An attacker can hide from that estimate, by letting other entries expire as fast as the flood adds its own.
 	if time.Now().After(p.nextDespiteEstimate) {
@@ -89,7 +90,8 @@ func (p *floodProtection) step(config *lb.Config, entries, own int) error {
 	return errors.Join(countErr, p.proxy.sync(flooded))
 }
 
-// setConfig reads only the tenants that have changed.
+// setConfig records which tenants have targets behind a tunnel, because they count as flooded at fewer handshakes. It
+// reads only the tenants that have changed.
 func (p *floodProtection) setConfig(config *lb.Config) {
 	if config == p.config {
 		return
@@ -115,6 +117,9 @@ func (p *floodProtection) threshold(tenant lb.TenantID) int {
 	return floodHandshakes
 }
 
+// findFloodedPorts counts the incomplete TCP handshakes, and returns the ports that need the SYN proxy. It deletes
+// the entries that the last count suspected and that have not progressed, and chooses the next suspects. It then
+// schedules the next count, which comes sooner if the flood threatens to use up the source ports.
 func (p *floodProtection) findFloodedPorts() ([]lb.Socket, error) {
 	began := threadCPUTime()
 	byTenant, stalled, err := p.countHandshakes()

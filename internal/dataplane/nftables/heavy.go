@@ -34,7 +34,9 @@ func (u user) clientParty() party { return party{client: u.client, protocol: u.p
 // ports toward one target port. It decides who pays when that resource runs out, and does no I/O.
 type holdings map[user]int
 
-// parties returns a function that finds the party of a user.
+// parties returns a function that tells in which group a user competes for the resource. That is normally its load
+// balancer. A client that holds more than any one load balancer is its own group, so that it cannot hide by spreading
+// its connections over several.
 func (h holdings) parties() func(user) party {
 	byLoadBalancer, byClient := map[party]int{}, map[party]int{}
 	largest := fairshare.LightClient

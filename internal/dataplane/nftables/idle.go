@@ -34,7 +34,8 @@ func parseIdleChain(name string) (t idleTimeout) {
 	return t
 }
 
-// idleTimeoutOf rounds up to two significant digits, which bounds the number of chains.
+// idleTimeoutOf returns the conntrack timeout for a frontend's idle connections, or zero if the host's default
+// applies. Each distinct value needs a chain, so it rounds up to two significant digits: 1234 s becomes 1300 s.
 func (l *layout) idleTimeoutOf(f *lb.Frontend) idleTimeout {
 	timeout := min(f.IdleTimeout, maxIdleTimeout)
 	if f.ID.Protocol == lb.UDP {

@@ -80,6 +80,8 @@ type layout struct {
 
 func inetTable(name string) nft.Table { return nft.Table{Family: unix.NFPROTO_INET, Name: name} }
 
+// newLayout defines the sets of the main table. It also hashes the sets and rules into a version, by which a later
+// process recognizes whether it can keep the table in the kernel or must replace it.
 func newLayout(table string) *layout {
 	l := &layout{table: inetTable(table)}
 	l.v4 = l.newFamily(family{
@@ -121,6 +123,8 @@ func (l *layout) add(s *nft.Set) *nft.Set {
 	return s
 }
 
+// newFamily defines the sets and maps that exist once for IPv4 and once for IPv6, and adds them to l. Type family and
+// the package comment explain their contents.
 func (l *layout) newFamily(f family) *family {
 	frontend := f.SocketType()
 	length := f.SocketLen()

@@ -168,6 +168,8 @@ func (d *Dataplane) CountConnections() (n int64, err error) {
 	return n, err
 }
 
+// usage returns each tenant's connection usage from the last count, plus the directly forwarded flows that were
+// refused. It is safe for concurrent use.
 func (l *limiter) usage() map[lb.TenantID]dataplane.Usage {
 	usage := map[lb.TenantID]dataplane.Usage{}
 	if last := l.lastUsage.Load(); last != nil {
@@ -205,6 +207,8 @@ func (l *limiter) run(done <-chan struct{}) {
 	}
 }
 
+// step runs one periodic round of the limiter. It reads the size of the conntrack table, and then updates the SYN
+// flood protection and the connection limits.
 func (l *limiter) step() error {
 	config := l.table.config()
 	if config == nil {
@@ -276,7 +280,8 @@ func (l *limiter) limitTenants(config *lb.Config, entries, capacity int) (err er
 // share before that.
 func isCrowded(entries, capacity int) bool { return entries >= dataplane.TenantShare(capacity, 0) }
 
-// pause returns the time from the last count to the next.
+// pause returns the time from the last count of conntrack entries to the next. A count walks the whole table, so
+// counts are rare unless a tenant, the table or the source ports may be near their limit.
 func (l *limiter) pause(config *lb.Config, entries, capacity int) time.Duration {
 	ports := l.layout.sourcePorts
 	own := l.own.atMost(entries)
@@ -321,7 +326,8 @@ func (l *limiter) currentUsage(config *lb.Config, entries, capacity int) map[lb.
 	return usage
 }
 
-// recount counts the entries, and lets the arbiter settle the resources that have run out.
+// recount counts each tenant's conntrack entries, and lets the arbiter choose whom to refuse and which connections to
+// close where a limit is reached. It records its CPU time, from which pause derives the time of the next count.
 func (l *limiter) recount(config *lb.Config, entries, capacity int) error {
 	began := threadCPUTime()
 	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
@@ -441,6 +447,8 @@ func (l *limiter) keepCounters(have map[blockKey]nft.Element) {
 	}
 }
 
+// countRefusals adds the connections that one blocking set element has refused to its tenant's usage. If the element
+// is for one load balancer or client, it also records a shortage for that load balancer, and logs the cause.
 func (l *limiter) countRefusals(cause blockCause, refusals uint64, usage map[lb.TenantID]dataplane.Usage) {
 	tenant := lb.TenantID(cause.loadBalancer.Namespace)
 	u, known := usage[tenant]

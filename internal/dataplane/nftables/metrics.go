@@ -188,6 +188,8 @@ func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, flooded []lb
 	}
 }
 
+// collectFrontends exports the connection totals of each frontend and LoadBalancer. A kernel counter restarts when
+// its map element is replaced, so the earlier values are added to keep the totals from decreasing.
 func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
 	seen := make(map[lb.FrontendID]frontendCounter, len(served))
 	for _, set := range m.layout.frontends() {

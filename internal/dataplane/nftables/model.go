@@ -304,7 +304,7 @@ func (m *tableModel) revertTenants(tenants map[lb.TenantID]bool, message string)
 	}
 }
 
-// equal reports whether both routes produce the same nftables set elements.
+// equal reports whether both routes produce the same nftables set elements. have may be nil.
 func (r *route) equal(have *route) bool {
 	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
 		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources && slices.Equal(r.buckets, have.buckets) &&

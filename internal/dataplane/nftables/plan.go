@@ -47,8 +47,8 @@ func (m *tableModel) plan(changes *lb.Changes) {
 	m.slotTables.recompute(m.planFailover)
 }
 
-// planFailover plans the frontends with weighted backends that use s, which has gained its first
-// target or lost its last.
+// planFailover recomputes the frontends with weighted backends that use slot table s, after s has gained its first
+// target or lost its last. Their traffic may then have to move between backends.
 func (m *tableModel) planFailover(s *slotTable) {
 	for p := range s.pools {
 		for id, f := range p.frontends {
@@ -103,6 +103,8 @@ func (m *tableModel) updateSocketRefs(s *socket) {
 	}
 }
 
+// planPool records a new or changed pool, and attaches it to the slot table for its targets and balancing settings.
+// It then recomputes the desired state of the frontends that use the pool.
 func (m *tableModel) planPool(key poolKey, p *lb.Pool) {
 	o := m.pools[key]
 	if o == nil {
@@ -151,6 +153,8 @@ func (m *tableModel) dropPool(key poolKey) {
 	}
 }
 
+// planFrontend records a new or changed frontend, links it to its pools, and recomputes the desired state of its
+// sockets. Those include the external sockets, at which an external load balancer delivers its traffic.
 func (m *tableModel) planFrontend(f *lb.Frontend) {
 	o := m.frontends[f.ID]
 	if o == nil {
@@ -174,6 +178,7 @@ func (m *tableModel) planFrontend(f *lb.Frontend) {
 	m.planSockets(f.ID)
 }
 
+// dropFrontend removes a frontend from the desired state, so that the next transaction deletes its set elements.
 func (m *tableModel) dropFrontend(id lb.FrontendID) {
 	o := m.frontends[id]
 	if o == nil {
@@ -208,6 +213,8 @@ func (m *tableModel) planSockets(id lb.FrontendID) {
 	}
 }
 
+// planListener records which frontend owns an address, protocol and port, if any, and recomputes the desired state of
+// that socket.
 func (m *tableModel) planListener(c lb.ListenerChange) {
 	s := m.socket(c.Socket)
 	s.owner = lb.FrontendID{}
@@ -235,6 +242,9 @@ func (m *tableModel) planSocket(at lb.Socket) {
 	m.dirtySockets[s] = struct{}{}
 }
 
+// route returns how the kernel should forward the traffic of socket s: the slot table, target port, source ranges and
+// counters. It returns nil if no frontend uses s, or if the frontend cannot be served. In that case it records the
+// problem.
 func (m *tableModel) route(s *socket) *route {
 	f := m.frontends[s.frontend()]
 	if f == nil {

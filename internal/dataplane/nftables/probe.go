@@ -29,6 +29,7 @@ func newProber() (*prober, error) {
 	return p, nil
 }
 
+// rawSocket opens a socket that sends complete IP packets. They carry a mark that exempts them from conntrack.
 func rawSocket(family int) (int, error) {
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	if err != nil {

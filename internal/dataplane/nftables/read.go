@@ -101,6 +101,8 @@ func (l *layout) read(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
 	return nil, err
 }
 
+// readOnce makes one attempt to read the table's elements. It returns errForeign if another program created the
+// table, and nl.ErrInterrupted if the result may be incomplete.
 func (l *layout) readOnce(c *nl.Conn, purpose readPurpose) (*kernelState, error) {
 	r := &kernelState{
 		sockets:     map[lb.Socket]*kernelSocket{},
@@ -167,6 +169,9 @@ func (r *kernelState) recorder(l *layout, s *nft.Set) func(nft.Element) {
 	return func(nft.Element) {}
 }
 
+// familyRecorder is the part of recorder for the sets of one IP family. Its callback decodes an element into the
+// port, slot table or address that it describes. It returns nil for a set of the other family, or one that r does not
+// store.
 func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) {
 	withSocket := func(e nft.Element, record func(*kernelSocket)) {
 		if at, ok := nft.DecodeSocket(e.Key); ok {

@@ -82,6 +82,8 @@ func (d *Dataplane) restore() error {
 	return d.repairErr
 }
 
+// reapply rebuilds the model from the kernel's table and the last configuration, and commits the differences. This
+// undoes the changes of other programs.
 func (d *Dataplane) reapply() error {
 	if err := d.reload(); err != nil {
 		return err

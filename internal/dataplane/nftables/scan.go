@@ -68,8 +68,9 @@ func newScan(now time.Time, model *tableModel, drains *drainTracker, addresses *
 	}
 }
 
-// prepare returns the mark and mask that select the conntrack entries to scan, or false if there is
-// nothing to scan.
+// prepare decides which conntrack entries this scan must read: those of the slot tables with a drain, a pending flush
+// or no pool left, or all of Fairlead's after a restart. It returns the mark and mask that select them, or false if
+// there is nothing to scan.
 func (s *scan) prepare() (m, mask mark, needed bool) {
 	l := s.drains
 	s.fullScan = l.fullScan
@@ -203,6 +204,8 @@ func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRo
 	return c
 }
 
+// drainingTargetOf returns the drain state for connection f if its target is draining or was removed, and otherwise
+// nil. The full scan after a restart also starts a drain for a target that an earlier process removed.
 func (s *scan) drainingTargetOf(at lb.Socket, sp *slotTable, f *flow) *drainingTarget {
 	k := drainingTargetKey{sp.tag, f.target.Addr()}
 	l := s.drains.targets[k]
@@ -286,6 +289,9 @@ func (s *scan) finish() scanResult {
 	return s.result
 }
 
+// updateDrainCounts stores this scan's connection counts in the drains, and forgets the completed drains of removed
+// targets and routes. It skips the drains that began after the scan did, because it may have missed their
+// connections.
 func (s *scan) updateDrainCounts() {
 	l := s.drains
 	for k, v := range l.targets {

@@ -72,7 +72,9 @@ func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func(*hostList) (m
 	}
 }
 
-// check creates or renews the sentinels in use, and deletes the flows of those that have disappeared.
+// check moves UDP flows away from the Pods that kube-proxy on this host has removed from a Service. inUse holds the
+// flows by the sentinel entry that stands for their Pod. If a sentinel that this process created is gone, kube-proxy
+// has deleted it, so check deletes its flows too. It creates or renews the other sentinels.
 func (w *sentinelWatcher) check(inUse map[sentinel][]flow) error {
 	maps.DeleteFunc(w.known, func(_ sentinel, renewed time.Time) bool { return time.Since(renewed) >= sentinelTimeout })
 
@@ -135,6 +137,7 @@ type hostList struct {
 	listed    time.Time
 }
 
+// update reads the host's addresses again, without the load balancer addresses that the data plane added.
 func (h *hostList) update(source *hostAddresses) error {
 	all, err := source.list()
 	if err != nil {

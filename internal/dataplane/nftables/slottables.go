@@ -47,6 +47,8 @@ func newSlotTableSet() *slotTableSet {
 	}
 }
 
+// planGroup records the new targets of a group, or none if the group was removed. It updates the set of target
+// addresses, and schedules a rebuild of the group's slot tables.
 func (all *slotTableSet) planGroup(c lb.GroupChange) {
 	key := groupKey{c.Tenant, c.ID}
 	g := all.groups[key]
@@ -182,7 +184,8 @@ func (all *slotTableSet) release(s *slotTable, o *pool) {
 	all.dirty[s] = struct{}{}
 }
 
-// recoverBackends derives the backends of a route that was read from the kernel.
+// recoverBackends fills in the target groups and ports to which a route from the kernel forwards. The kernel stores
+// only marks and ports, but a drain needs the group if the route changes later.
 func (all *slotTableSet) recoverBackends(r *route) {
 	if r.mark == markForKubeProxy {
 		return

@@ -117,6 +117,8 @@ type sourcePortUsage struct {
 	byTenant map[lb.TenantID]int
 }
 
+// usage summarizes the source ports in use, for the metrics, the fault SourcePortsExhausted and the limiter's
+// schedule. tenants maps each conntrack mark to its tenant.
 func (c sourcePortCounter) usage(tenants map[mark]lb.TenantID) *sourcePortUsage {
 	u := &sourcePortUsage{byMark: map[mark]int{}, byTenant: map[lb.TenantID]int{}}
 	for _, path := range c {

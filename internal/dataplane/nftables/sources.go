@@ -42,6 +42,8 @@ type sourceLists struct {
 	lastRanges   sourceRanges
 }
 
+// newSourceLists rebuilds the lists of allowed client ranges from the kernel's table, and counts the ports that use
+// each.
 func newSourceLists(r *kernelState) *sourceLists {
 	all := &sourceLists{byKey: map[sourceListKey]*sourceList{}, byRanges: map[sourceRanges]*sourceList{}, nextID: 1}
 	for k, ranges := range r.sources {
@@ -79,7 +81,8 @@ func (all *sourceLists) ensure(f *family, prefixes []netip.Prefix) *sourceList {
 	return all.add(all.nextID, all.lastRanges)
 }
 
-// sourceRangesOf skips prefixes of another IP family, and those that another prefix contains.
+// sourceRangesOf converts a frontend's allowed client prefixes to the sorted ranges of an nftables set. It skips
+// prefixes of another IP family, and those that another prefix contains, so that no ranges overlap.
 func sourceRangesOf(f *family, prefixes []netip.Prefix) sourceRanges {
 	var matching []netip.Prefix
 	for _, p := range prefixes {
@@ -131,6 +134,8 @@ func (all *sourceLists) pending(sockets map[*socket]struct{}) (map[*sourceList]i
 	return deltas, owners
 }
 
+// appendDiff adds to c the client ranges of each list that gains its first port when sockets are committed, and
+// deletes those of each list that loses its last.
 func (all *sourceLists) appendDiff(c *change, sockets map[*socket]struct{}) {
 	deltas, owners := all.pending(sockets)
 	for l, delta := range deltas {
@@ -148,7 +153,8 @@ func (all *sourceLists) appendDiff(c *change, sockets map[*socket]struct{}) {
 	}
 }
 
-// markCommitted must be called before the sockets' actual routes are updated.
+// markCommitted updates how many ports use each list after a transaction, and forgets the unused lists. It compares
+// the old and new routes of sockets, so it must run before their have fields are updated.
 func (all *sourceLists) markCommitted(sockets map[*socket]struct{}) {
 	deltas, _ := all.pending(sockets)
 	for l, delta := range deltas {

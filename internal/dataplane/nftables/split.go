@@ -48,6 +48,8 @@ func (r *route) split(f *frontend) {
 	}
 }
 
+// appendBucketDiff adds to c the changes to a port with weighted backends. Each bucket maps one hash value of the
+// client to a backend's slot table and target port. Only the buckets that differ are rewritten.
 func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
 	o := owner{socket: s}
 	for i := range max(len(want), len(have)) {

@@ -177,6 +177,8 @@ func idOf(comment string, s lb.Socket) lb.FrontendID {
 	return lb.FrontendID{Tenant: lb.TenantID(tenant), LoadBalancer: name, Address: s.Address, Protocol: s.Protocol, Port: s.Port}
 }
 
+// slotsOf returns the target address for each of the 256 slots, given the targets' health. It returns nil if no
+// target can take new connections.
 func (s *slotTable) slotsOf(h lb.Health) []netip.Addr {
 	eligible := lb.Eligible(s.group.g, s.pool, h)
 	if len(eligible) == 0 {
@@ -192,6 +194,8 @@ func (s *slotTable) slotsOf(h lb.Health) []netip.Addr {
 	return out
 }
 
+// appendDiff adds to c the slots whose target has changed. It also keeps the table's mark in the set "marks" until
+// its connections have ended, so that a restarted proxy can tell which group they belong to.
 func (s *slotTable) appendDiff(c *change, l *layout) {
 	o := owner{slotTable: s}
 	listed := len(s.pools) > 0 || s.emptyScans < requiredEmptyScans
@@ -222,6 +226,8 @@ func slotAt[T any](s []T, i int) (zero T) {
 	return zero
 }
 
+// appendDiff adds to c the deletions and additions that turn the kernel's elements for one load balancer port
+// (s.have) into the desired ones (s.want). An element cannot be edited, so a changed one is deleted and added again.
 func (s *socket) appendDiff(c *change, l *layout) {
 	f, o, key := l.familyOf(s.key.Address), owner{socket: s}, nft.SocketKey(s.key)
 	want, have := s.want, s.have

@@ -200,6 +200,8 @@ func (p *synProxy) protectedPorts() []lb.Socket {
 	return nil
 }
 
+// read returns the ports that the SYN proxy's table protects, with their remaining time and the counters that show
+// whether the flood continues.
 func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	ports := map[lb.Socket]protectedPort{}
 	var errs []error

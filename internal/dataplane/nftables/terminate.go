@@ -114,7 +114,8 @@ func (t *terminator) reprobe(justTerminated []flow, now time.Time, result *scanR
 	t.terminated = kept
 }
 
-// writeFailureMarks sets markTargetFailed to value in the entries of flows.
+// writeFailureMarks sets or clears markTargetFailed in the conntrack entries of flows, as value says. The bit keeps a
+// new connection from the same client port from following the old entry to a failed or draining target.
 func (t *terminator) writeFailureMarks(flows []flow, value mark, shouldStop func() bool) {
 	for _, f := range flows {
 		if shouldStop() {

@@ -16,4 +16,6 @@
 //
 // Names that contain a dot are resolved without search domains, so they mean the same on every
 // proxy.
+//
+// Start reading at Resolver.SetNames and Resolver.poll.
 package resolve

@@ -79,6 +79,8 @@ func Setup(m *setup.Manager, o Options) error {
 	)
 }
 
+// Reconcile publishes one DNSRecord on its zone's DNS server, or removes it there before releasing its finalizer,
+// and reports the result in the Published condition. It repeats periodically to repair changes on the server.
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	record, zone, err := r.read(ctx, req.NamespacedName)
 	if err != nil || !r.Handles(zone) {

@@ -78,6 +78,8 @@ func updateFails(record client.Object) bool {
 	return published != nil && published.Reason == v1alpha1.ReasonDNSUpdateFailed
 }
 
+// setupZones adds the controller that checks DNSZones. It rechecks a zone when another DNSZone for the same domain
+// changes, and when updates of one of its records start or stop failing.
 func setupZones(m *setup.Manager, o Options) error {
 	withSameZone := func(ctx context.Context, changed client.Object) []reconcile.Request {
 		list := &v1alpha1.DNSZoneList{}
@@ -104,6 +106,8 @@ func setupZones(m *setup.Manager, o Options) error {
 	)
 }
 
+// Reconcile sets a DNSZone's Ready condition, so that a duplicate zone or wrong credentials show up before any
+// record needs them. It repeats periodically, and sooner after a failure.
 func (r *zoneReconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	zone := &v1alpha1.DNSZone{}
 	if err := r.client.Get(ctx, req.NamespacedName, zone); err != nil || !r.Handles(zone) {
@@ -147,7 +151,8 @@ func (r *zoneReconciler) problemOf(ctx context.Context, zone *v1alpha1.DNSZone, 
 	return nil
 }
 
-// probe does more than a query, because GSS-TSIG authenticates only updates.
+// probe tests a zone's server and credentials with a dry run that publishes nothing. A query would not be enough,
+// because GSS-TSIG (Kerberos) authenticates only updates.
 func (r *zoneReconciler) probe(ctx context.Context, zone *v1alpha1.DNSZone) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()

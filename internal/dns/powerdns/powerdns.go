@@ -116,6 +116,8 @@ func (p *Publisher) do(ctx context.Context, method, query string, body []byte, o
 	return json.NewDecoder(resp.Body).Decode(out)
 }
 
+// httpClient returns a client for one request to PowerDNS. It trusts CABundle if that is set, and follows no
+// redirects, which would reveal the API key.
 func (p *Publisher) httpClient() (*http.Client, error) {
 	config := &tls.Config{}
 	if p.CABundle != "" {
@@ -138,6 +140,7 @@ func (p *Publisher) httpClient() (*http.Client, error) {
 	}, nil
 }
 
+// checkStatus turns an HTTP error from PowerDNS into a message that says what to fix.
 func (p *Publisher) checkStatus(resp *http.Response) error {
 	switch code := resp.StatusCode; {
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:

@@ -60,6 +60,8 @@ func (p *Publisher) Get(ctx context.Context, name string) (dns.Record, error) {
 	return dns.FromRRSets(name, sets), nil
 }
 
+// query reads the records of one name and type. It requires an authoritative answer, because a cached one could show
+// an outdated owner.
 func (p *Publisher) query(ctx context.Context, name, kind string) (sets []dns.RRSet, err error) {
 	m := new(wire.Msg).SetQuestion(name+".", wire.StringToType[kind])
 	m.RecursionDesired = false
@@ -137,7 +139,9 @@ func rrsetOf(name, kind string) wire.RR {
 	return &wire.ANY{Hdr: wire.RR_Header{Name: name + ".", Rrtype: wire.StringToType[kind]}}
 }
 
-// sendUpdate returns nil if the server reports success, even if the reply's signature is invalid.
+// sendUpdate sends a dynamic update, and turns the server's response code into an error that says what to fix. A
+// failed prerequisite becomes dns.ErrNotOwned. It accepts a success with an invalid signature, which Windows can
+// send, because Set reads the result back.
 func (p *Publisher) sendUpdate(ctx context.Context, update *wire.Msg) error {
 	reply, err := p.exchange(ctx, update)
 	if reply == nil {
@@ -165,6 +169,7 @@ func (p *Publisher) CheckUnused(ctx context.Context, name string) error {
 	return p.Set(ctx, dns.Record{Name: name}, dns.Record{Name: name})
 }
 
+// records converts a Record, including its owner's TXT record, to the DNS library's form for an update.
 func records(r dns.Record) (out []wire.RR, err error) {
 	for _, s := range r.RRSets() {
 		for _, v := range s.Values {

@@ -60,7 +60,9 @@ type Contact struct {
 	firstRefusal time.Time
 }
 
-// record notes the result of an attempt, and reports whether to give up. c may be nil.
+// record notes the result of a request, and reports whether to stop retrying. That is the case if the server has
+// never answered and has refused connections for firstContactTimeout, which suggests a wrong kubeconfig. c may be
+// nil.
 func (c *Contact) record(err error) (giveUp bool) {
 	if c == nil {
 		return false
@@ -100,6 +102,8 @@ type commandTransport struct {
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *commandTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
+// RoundTrip sends a command's request with retries. Protocol upgrades, and requests whose body cannot be read again,
+// are sent only once.
 func (t *commandTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Header.Get("Upgrade") != "" || (r.Body != nil && r.GetBody == nil) {
 		return t.next.RoundTrip(r)
@@ -115,6 +119,9 @@ func (t *commandTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.repeat(r)
 }
 
+// repeat sends r until it gets a final response or its context ends, so that a command such as join survives a
+// restart of the API server. If a create may have been applied before it failed, and the retry gets AlreadyExists,
+// repeat returns the existing object instead of that error.
 func (t *commandTransport) repeat(r *http.Request) (*http.Response, error) {
 	failure := errors.New("no response")
 	maybeApplied := false

@@ -61,7 +61,8 @@ func (p *Prober) WaitWhileStarting(ctx context.Context) error {
 	}
 }
 
-// await blocks until r is worth repeating. It returns false if r is canceled first.
+// await blocks an informer's failed request r until the API server is reachable and has started. Only one caller
+// polls at a time, and those that waited for it share its result. It returns false if r is canceled first.
 func (p *Prober) await(transport http.RoundTripper, r *http.Request) bool {
 	called := time.Now()
 	select {

@@ -48,6 +48,8 @@ type reconnectTransport struct {
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (p *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
 
+// RoundTrip holds every request while the API server is known to be starting. It also retries an informer's list or
+// watch during an outage, so that the informer sees no error and does not start its own long backoff.
 func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := p.prober.WaitWhileStarting(r.Context()); err != nil {
 		if r.Body != nil {

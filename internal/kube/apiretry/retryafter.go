@@ -35,6 +35,8 @@ type retryAfterTransport struct {
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *retryAfterTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
+// RoundTrip waits until an earlier Retry-After for the same method and path has passed, sends r once, and records
+// any new Retry-After. That keeps new requests from adding load to an overloaded API server.
 func (t *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	key := r.Method + " " + r.URL.Path
 	for wait := t.wait(key); wait > 0; wait = t.wait(key) {
@@ -60,6 +62,7 @@ func (t *retryAfterTransport) wait(key string) time.Duration {
 	return time.Until(t.until[key])
 }
 
+// block makes requests with the given method and path wait for delay. It also drops expired entries.
 func (t *retryAfterTransport) block(key string, delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 // nodeSelector is the selector of most LoadBalancers. It is never modified.
 var nodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}}
 
-// LoadBalancer compacts l.
+// LoadBalancer reduces the memory of a cached LoadBalancer, of which a hub can have many thousands. It shares common
+// strings and the usual selector with other objects, so l must not be modified afterward.
 func LoadBalancer(l *clusterv1.LoadBalancer) {
 	intern(&l.APIVersion, &l.Kind, &l.Namespace, &l.Spec.ClassName)
 	if s := l.Spec.Selector; s != nil && len(s.MatchExpressions) == 0 && maps.Equal(s.MatchLabels, nodeSelector.MatchLabels) {
@@ -32,7 +33,7 @@ func LoadBalancer(l *clusterv1.LoadBalancer) {
 	}
 }
 
-// Address compacts a.
+// Address reduces the memory of a cached Address by sharing its common strings with other objects.
 func Address(a *v1alpha1.Address) {
 	intern(&a.APIVersion, &a.Kind, &a.Spec.Pool, &a.Spec.ProxyPool)
 	intern(&a.Spec.Phase)

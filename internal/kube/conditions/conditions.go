@@ -1,4 +1,5 @@
-// Package conditions reads and sets status conditions.
+// Package conditions reads and sets status conditions, so that all controllers limit messages to the same length and
+// can tell a current condition from one for an older generation. Start at Put and Current.
 package conditions
 
 import (

@@ -81,8 +81,8 @@ func (a JoinAccount) Claim() *rbacv1.RoleBinding {
 // newNonce returns a random name that is valid for a ServiceAccount.
 func newNonce() string { return noncePrefix + strings.ToLower(rand.Text()) }
 
-// exchange claims a join token, which hub must carry, and returns a token of its agent or proxy. It can
-// be repeated with the same nonce.
+// exchange trades a join token, which hub must carry, for a token of its agent or proxy. It first records nonce in
+// the hub, which then refuses everyone with another nonce. It can be repeated with the same nonce.
 func exchange(ctx context.Context, hub *rest.Config, join Token, nonce string, lifetime time.Duration) (Token, error) {
 	err := retryWhileForbidden(ctx, func() error { return claim(ctx, hub, join.Join, nonce, metav1.UpdateOptions{}) })
 	if err != nil {
@@ -97,7 +97,8 @@ func exchange(ctx context.Context, hub *rest.Config, join Token, nonce string, l
 	return token, err
 }
 
-// claim writes nonce into the claim. The error has the reason Invalid if another nonce is there.
+// claim reserves a join token for the caller, by writing nonce as the subject of the join account's RoleBinding. The
+// error has the reason Invalid if someone else has already used the token.
 func claim(ctx context.Context, hub *rest.Config, account JoinAccount, nonce string, options metav1.UpdateOptions) error {
 	rbac, err := rbacv1client.NewForConfig(hub)
 	if err != nil {

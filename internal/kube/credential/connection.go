@@ -38,8 +38,9 @@ type trust struct {
 	Published []string `json:"published"`
 }
 
-// withPublished returns the trust after the hub has published a bundle. A CA that it has never
-// published stays, because it can belong to a load balancer in front of the hub.
+// withPublished returns the CAs to trust after the hub has published a bundle, as it does during a CA rotation. CAs
+// that the hub has withdrawn are dropped. A CA that it has never published stays, because it can belong to a load
+// balancer in front of the hub.
 func (t trust) withPublished(bundle []string) trust {
 	next := trust{Origin: t.Origin, Trusted: slices.Clone(bundle), Published: bundle}
 	for _, ca := range t.Trusted {
@@ -67,7 +68,8 @@ func caBundle(hub *rest.Config) ([]byte, error) {
 	return os.ReadFile(hub.CAFile)
 }
 
-// splitBundle returns at least one certificate, or an error.
+// splitBundle splits a PEM bundle into one PEM string per certificate, so that bundles can be compared CA by CA. It
+// returns at least one certificate, or an error.
 func splitBundle(bundle []byte) ([]string, error) {
 	certificates, err := cert.ParseCertsPEM(bundle)
 	if err != nil {
@@ -96,7 +98,9 @@ type connection struct {
 	restored bool
 }
 
-// newConnection returns a connection, and a copy of hub that uses it.
+// newConnection returns a connection, and a copy of hub whose clients send all requests through it.
+// Those clients then follow changes to the hub's CAs or HTTP proxy without being recreated. The
+// connection uses the transport of the first client until the CAs change.
 func newConnection(hub *rest.Config, store Store, log *slog.Logger) (*connection, *rest.Config) {
 	c := &connection{store: store, log: log}
 	c.kubeconfig.Store(hub)
@@ -139,6 +143,7 @@ func (c *connection) newTransport(cas []string) (http.RoundTripper, error) {
 	return rest.TransportFor(config)
 }
 
+// use makes new requests to the hub trust the CAs in next. Open watches keep their connections.
 func (c *connection) use(next trust) error {
 	if !slices.Equal(next.Trusted, c.trust.Trusted) {
 		transport, err := c.newTransport(next.Trusted)
@@ -152,7 +157,8 @@ func (c *connection) use(next trust) error {
 	return nil
 }
 
-// reload applies the CAs and the proxy of a kubeconfig, and what an earlier process has learned.
+// reload applies the CAs and the HTTP proxy of a reread kubeconfig. If an earlier process started from the same CAs
+// and saved newer ones from the hub, it uses those, so that a restart after a CA rotation still connects.
 func (c *connection) reload(ctx context.Context, hub *rest.Config) error {
 	if hub.Host != c.kubeconfig.Load().Host {
 		return nil // The clients keep their address until the process restarts.
@@ -176,7 +182,8 @@ func (c *connection) reload(ctx context.Context, hub *rest.Config) error {
 	return err
 }
 
-// learn follows and saves the CA bundle that the hub publishes in a namespace.
+// learn follows a rotation of the hub's CA, so that nobody has to update the kubeconfig. It reads the bundle that
+// Kubernetes publishes in namespace, checks that it verifies the hub's certificate, and then trusts and saves it.
 func (c *connection) learn(ctx context.Context, hub *rest.Config, namespace string) error {
 	if len(c.trust.Trusted) == 0 {
 		return nil // A publicly trusted certificate can change its CA without notice.
@@ -204,7 +211,8 @@ func (c *connection) learn(ctx context.Context, hub *rest.Config, namespace stri
 	return c.save(ctx)
 }
 
-// publishedBundle returns nil if the hub publishes no CAs.
+// publishedBundle returns the hub's CAs from the ConfigMap kube-root-ca.crt in namespace, or nil if that does not
+// exist.
 func publishedBundle(ctx context.Context, hub *rest.Config, namespace string) ([]string, error) {
 	core, err := corev1client.NewForConfig(hub)
 	if err != nil {
@@ -220,7 +228,8 @@ func publishedBundle(ctx context.Context, hub *rest.Config, namespace string) ([
 	return splitBundle([]byte(published.Data["ca.crt"]))
 }
 
-// probe connects to the hub with only the given CAs. An open connection could show a previous certificate.
+// probe tests whether cas verify the hub's certificate, before learn switches to them. It opens a new connection,
+// because an existing one may have been verified against a previous certificate.
 func (c *connection) probe(ctx context.Context, cas []string) error {
 	transport, err := c.newTransport(cas)
 	if err != nil {
@@ -243,7 +252,8 @@ func (c *connection) probe(ctx context.Context, cas []string) error {
 	return response.Body.Close()
 }
 
-// save compares with the store each time, because a replica with an older kubeconfig can overwrite it.
+// save stores the trusted CAs for the next process, unless the store has them. It reads the store each time, because
+// a replica with an older kubeconfig can overwrite it.
 func (c *connection) save(ctx context.Context) error {
 	text, err := json.Marshal(c.trust)
 	if err != nil {

@@ -8,6 +8,8 @@
 // See JoinAccount.
 //
 // The component also follows a rotation of the hub's CA, from its kubeconfig and from the hub itself.
+//
+// Start at New and Renewer.Run.
 package credential
 
 import (
@@ -65,7 +67,9 @@ type Token struct {
 // IsJoinToken reports whether t must be exchanged before it gives any access.
 func (t Token) IsJoinToken() bool { return t.Join.Name != "" }
 
-// Parse returns the zero Token unless text is a ServiceAccount token that expires.
+// Parse reads the ServiceAccount and lifetime from a token, without verifying its signature. For a join token,
+// Namespace and Name are those of the agent or proxy that it can be exchanged for. Parse returns the zero Token
+// unless text is a ServiceAccount token that expires.
 func Parse(text string) Token {
 	var claims struct {
 		Subject string `json:"sub"`
@@ -112,6 +116,8 @@ func Request(ctx context.Context, hub *rest.Config, namespace, name string, life
 	return requestAnnotated(ctx, hub, namespace, name, lifetime, nil)
 }
 
+// requestAnnotated is like Request, with annotations on the TokenRequest. The exchange of a join token uses them to
+// present its nonce to the hub's admission policy.
 func requestAnnotated(
 	ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration, annotations map[string]string,
 ) (Token, error) {
@@ -246,7 +252,9 @@ func (r *Renewer) learnCAs(ctx context.Context, now time.Time) {
 	r.nextLearn = now.Add(backoff.Jitter(cmp.Or(r.o.Interval, wait), 0.75, 1))
 }
 
-// reload switches to the best of the kubeconfig's token, the saved one and the current one.
+// reload picks up changes from outside the process: an administrator may have replaced the kubeconfig, or another
+// replica may have saved a renewed token. It uses the best of those tokens and the current one (see better). A
+// kubeconfig for another ServiceAccount always replaces the current token.
 func (r *Renewer) reload(ctx context.Context, now time.Time) error {
 	best := *r.current.Load()
 	cfg, err := r.o.Load()
@@ -290,6 +298,8 @@ func due(t Token, now time.Time) bool {
 	return now.Sub(t.Issued) >= t.Expires.Sub(t.Issued)/renewalsPerLifetime
 }
 
+// step runs one round of Run: it rereads the kubeconfig, exchanges a join token if there is one, and renews the
+// token if that is due.
 func (r *Renewer) step(ctx context.Context, now time.Time) error {
 	reloadErr := r.reload(ctx, now)
 	joinErr := r.exchangeJoinToken(ctx, now)
@@ -301,8 +311,9 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 	return errors.Join(joinErr, r.renew(ctx, now), reloadErr)
 }
 
-// exchangeJoinToken exchanges the kubeconfig's join token even if another token works, so that no other
-// party can. After a restart, the saved nonce lets it repeat the exchange.
+// exchangeJoinToken trades the single-use join token for a token of the agent or proxy, and saves that. It does so
+// even if another token works, so that nobody else can use the join token. The hub accepts only the first nonce (a
+// random value) that claims the token, so the nonce is saved first, and a restart can repeat the exchange.
 func (r *Renewer) exchangeJoinToken(ctx context.Context, now time.Time) error {
 	join := *r.current.Load()
 	if !join.IsJoinToken() {

@@ -59,6 +59,8 @@ func (s Secret) write(ctx context.Context, manager, key, value string) error {
 }
 
 // Nonce implements Store.
+// The first replica of the agent generates the value that claims the join token, and all others read it from the
+// Secret.
 func (s Secret) Nonce(ctx context.Context, account types.UID) (string, error) {
 	key := "nonce-" + string(account)
 	nonce, err := s.read(ctx, key)
@@ -120,6 +122,8 @@ func (f File) SaveTrust(ctx context.Context, text string) error { return f.trust
 func (f File) nonceFile() File { return f + ".nonce" }
 
 // Nonce implements Store, for one process at a time.
+// It saves the value that claims the join token before returning it, so that a restarted proxy can repeat the
+// exchange. A new join account gets a new value.
 func (f File) Nonce(ctx context.Context, account types.UID) (string, error) {
 	text, err := f.nonceFile().Load(ctx)
 	if err != nil {

@@ -24,7 +24,8 @@ const (
 	currentPath = groupPath + currentVersion + "/"
 )
 
-// NewClient is like client.New, with WithConversion and a REST mapper that suits it.
+// NewClient is like client.New, but the client can use the v1 Go types of Gateway API even in a cluster whose CRDs
+// serve only older versions. See WithConversion.
 func NewClient(cfg *rest.Config, options client.Options) (client.Client, error) {
 	cfg = WithConversion(cfg)
 	cfg.UserAgent = cmp.Or(cfg.UserAgent, rest.DefaultKubernetesUserAgent())
@@ -45,6 +46,8 @@ func NewClient(cfg *rest.Config, options client.Options) (client.Client, error) 
 // mapper finds version v1 of a kind if the API server has an older one.
 type mapper struct{ meta.RESTMapper }
 
+// RESTMapping pretends that a Gateway API kind has version v1 if the cluster serves only an older compatible
+// version. Otherwise the client would refuse the request before the transport could convert it.
 func (m mapper) RESTMapping(groupKind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	mapping, err := m.RESTMapper.RESTMapping(groupKind, versions...)
 	if !meta.IsNoMatchError(err) || groupKind.Group != gwv1.GroupName || !slices.Contains(versions, currentVersion) {
@@ -96,6 +99,8 @@ type transport struct {
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
+// RoundTrip repeats a GET or PUT for a v1 Gateway API resource with each older version while the API server answers
+// 404. It converts the objects of a successful response to fit the v1 Go types. Other requests pass unchanged.
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resource := resourceOf(r.URL.Path)
 	k := findKind(func(k kind) bool { return k.resource == resource })
@@ -157,6 +162,7 @@ func (t *transport) sendAs(version string, original *http.Request) (*http.Respon
 	return t.next.RoundTrip(r)
 }
 
+// bodyAs returns the JSON body of an update with its apiVersion changed, for a cluster that does not serve v1.
 func bodyAs(version string, r *http.Request) ([]byte, error) {
 	if r.GetBody == nil {
 		return nil, http.ErrBodyReadAfterClose

@@ -29,6 +29,7 @@ type convertedBody struct {
 	pending bytes.Buffer
 }
 
+// Read returns the converted response. It reads only one JSON document ahead, so watch events are not delayed.
 func (b *convertedBody) Read(p []byte) (int, error) {
 	if b.pending.Len() == 0 {
 		var document json.RawMessage
@@ -84,6 +85,7 @@ func (b *convertedBody) convertDocument(document json.RawMessage) (json.RawMessa
 	return json.Marshal(envelope)
 }
 
+// convertObject makes one object of a response fit its v1 Go type. It returns an object that already fits unchanged.
 func (b *convertedBody) convertObject(encoded json.RawMessage) (json.RawMessage, error) {
 	if !b.outdated && b.kind.decodesCompletely(encoded) {
 		return encoded, nil
@@ -107,8 +109,9 @@ func Convert(o map[string]any) {
 	_ = convert(o, func() (*fieldSchema, error) { return nil, nil }) // Only reading the schema can fail.
 }
 
-// convert moves renamed fields to their place in the Go type. Nothing moves them back, because Fairlead
-// writes only the status.
+// convert rewrites an object from any supported Gateway API release to fit the v1 Go type. It moves renamed fields,
+// removes unreadable values and unknown fields, and records the removals in annotations. Nothing moves the fields
+// back, because Fairlead writes only the status.
 func convert(o object, schema schemaFunc) error {
 	apiVersion, _ := o["apiVersion"].(string)
 	k := findKind(func(k kind) bool { return k.name == o["kind"] })
@@ -131,6 +134,8 @@ func convert(o object, schema schemaFunc) error {
 	return k.markUnknown(o, schema)
 }
 
+// convertGatewaySpec rewrites the Gateway fields that older or newer Gateway API releases express differently from
+// the Go type, so that they do not count as unknown fields and get the Gateway refused.
 func convertGatewaySpec(spec object) {
 	// Gateway API 1.4 has replaced this experimental field.
 	if backend := spec["backendTLS"]; backend != nil && spec["tls"] == nil {

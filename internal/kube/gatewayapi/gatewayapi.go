@@ -1,6 +1,8 @@
 // Package gatewayapi hides the differences between the supported releases of Gateway API. Its clients
 // present every kind as version v1, and mark an object that does not fit its Go type, so that it affects no
 // other and loses no field silently. An Installation says what a cluster's CRDs allow.
+//
+// Start at WithConversion and Inspect.
 package gatewayapi
 
 import (
@@ -31,6 +33,7 @@ type kind struct {
 
 func (k kind) crdName() string { return k.resource + "." + gwv1.GroupName }
 
+// kinds lists the Gateway API kinds that Fairlead reads, with the older API versions that it accepts for each.
 func kinds() []kind {
 	return []kind{
 		{name: kindGateway, resource: "gateways", goType: reflect.TypeFor[gwv1.Gateway](), core: true},

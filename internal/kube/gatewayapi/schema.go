@@ -36,7 +36,8 @@ type fieldSchema struct {
 	Default    any
 }
 
-// readDefinition returns known, which may be nil, if the CRD has not changed.
+// readDefinition reads the release and schema of a Gateway API kind's CRD. known is the previous result, or nil. If
+// the CRD has not changed, it returns known without downloading the CRD again.
 func readDefinition(ctx context.Context, cluster client.Reader, k kind, known *definition) (*definition, error) {
 	key := client.ObjectKey{Name: k.crdName()}
 	if known != nil {
@@ -65,6 +66,8 @@ func readDefinition(ctx context.Context, cluster client.Reader, k kind, known *d
 	}, nil
 }
 
+// servedSchema returns a CRD's schema for the API version that Fairlead's clients use: v1, or else the first served
+// version in k.older. It returns nil if the CRD serves none of them.
 func servedSchema(crd *unstructured.Unstructured, k kind) (*fieldSchema, error) {
 	encoded, err := json.Marshal(crd.Object["spec"])
 	if err != nil {
@@ -156,6 +159,7 @@ func (f *fieldSchema) isDefault(value any) bool {
 }
 
 // withDefaults returns a copy of value in which every omitted field has its default.
+// The API server also fills in the fields inside a default value, so isDefault must compare with this form.
 func (f *fieldSchema) withDefaults(value any) any {
 	if f == nil {
 		return value

@@ -121,7 +121,8 @@ func newSchemaReader(cfg *rest.Config) *schemaReader {
 	return &schemaReader{client: sync.OnceValues(newClient), known: map[string]*definition{}}
 }
 
-// read returns nil if the CRD is deleted, or if the user may not read it.
+// read returns the current schema of a kind's CRD, from which markUnknown learns the defaults of unknown fields. It
+// returns nil if the CRD is deleted, or if the user may not read it.
 func (r *schemaReader) read(ctx context.Context, k kind) (*fieldSchema, error) {
 	c, err := r.client()
 	if err != nil {

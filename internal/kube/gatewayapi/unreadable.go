@@ -89,7 +89,8 @@ func (r *repair) field(parent object, name, path string, parentFits fitFunc) {
 	}
 }
 
-// value returns a readable version of value, or false if there is none.
+// value returns value without the parts that the Go type cannot decode, such as an integer that is too large. It
+// descends into objects and lists to remove as little as possible, and returns false if the whole value must go.
 func (r *repair) value(value any, path string, fits fitFunc) (repaired any, keep bool) {
 	if fits(value) {
 		return value, true
@@ -116,6 +117,7 @@ func (r *repair) value(value any, path string, fits fitFunc) (repaired any, keep
 	return nil, false
 }
 
+// entries repairs each entry of a list, and omits those that cannot be made readable.
 func (r *repair) entries(entries []any, path string, listFits fitFunc) []any {
 	fits := func(entry any) bool { return listFits([]any{entry}) }
 	kept := []any{}

@@ -43,6 +43,8 @@ func Read(ctx context.Context, reader client.Reader, writer client.Writer) ([]ne
 	return networks, nil
 }
 
+// listServiceCIDRs returns the ClusterIP ranges in the cluster's ServiceCIDR objects, or none if it does not serve
+// that API.
 func listServiceCIDRs(ctx context.Context, reader client.Reader) ([]string, error) {
 	var cidrs []string
 	stable := &networkingv1.ServiceCIDRList{}

@@ -84,6 +84,8 @@ type barrier struct {
 // String keeps controller-runtime from logging the fields of the source.
 func (barrier) String() string { return "startup barrier" }
 
+// WaitForSync implements source.SyncingSource. controller-runtime starts the controller's workers only after it
+// returns, so no reconcile acts on incomplete caches or on state that is still being loaded.
 func (b barrier) WaitForSync(ctx context.Context) error {
 	if !b.manager.GetCache().WaitForCacheSync(ctx) {
 		return fmt.Errorf("waiting for the caches: %w", ctx.Err())

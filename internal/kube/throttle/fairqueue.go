@@ -80,6 +80,8 @@ func (t *FairQueue[K]) release(l *lane[K], began time.Time) {
 	time.AfterFunc(delay, func() { t.enqueueNext(l) })
 }
 
+// enqueueNext asks the controller to retry the key that has waited longest in a group, unless the group is still
+// processing a change or pausing after one.
 func (t *FairQueue[K]) enqueueNext(l *lane[K]) {
 	t.mu.Lock()
 	if l.busy || len(l.waiting) == 0 || time.Now().Before(l.availableAt) {

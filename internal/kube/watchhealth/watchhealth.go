@@ -79,6 +79,8 @@ func (m *Monitor) RecordFailure(kind string) {
 	m.fail(kind, func() bool { return false })
 }
 
+// fail records an error of a kind's watch. Errors at most maxRetryDelay apart form one series, which AnnotationValue
+// reports once it has lasted for tolerance, unless recovered returns true.
 func (m *Monitor) fail(kind string, recovered func() bool) {
 	if m == nil {
 		return

@@ -101,6 +101,7 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*proxystat
 	return out
 }
 
+// setAdoptedFrom records on an Address which proxies' reports it was rebuilt from.
 func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	names := map[string]struct{}{}
 	for _, c := range claims {

@@ -111,8 +111,9 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 	return Result{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errTooManyConflicts)
 }
 
-// foreignPools returns the AddressPools of a Tenant's request that only classes with other proxies or
-// providers list. The Tenant could otherwise use up the addresses of classes that it may not use.
+// foreignPools returns the AddressPools that a Tenant's request names but may not use. A pool is foreign if
+// some class lists it, but neither the request's class nor another class with the same proxy pool does.
+// Without this check, a Tenant could use up the addresses of classes that it may not use.
 func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
 	if n.Owner.Tenant == "" || k.Classes == nil {
 		return nil
@@ -136,9 +137,10 @@ func (k *Allocator) foreignPools(n ipam.Request) (foreign []string) {
 	return foreign
 }
 
-// decide chooses addresses for request n. If several namespaces may share an address, it allocates
-// more ports on that address only after all proxies have applied the latest version of the Address
-// object.
+// decide chooses addresses for request n, without allocating them. If several namespaces may share an
+// address, it chooses more ports on that address only after all proxies have applied the latest version of
+// the Address object. If unreachable proxies delay the request, the decision's message names them. The
+// caller must hold k.mu.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 	n.ForeignPools = k.foreignPools(n)
 	var lagging []string
@@ -170,9 +172,12 @@ func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 	return d
 }
 
-// swap exchanges the addresses of LoadBalancers that wait for each other, if n is one of them, and
-// reports whether it did. If only some of the writes succeed, one LoadBalancer has two addresses and
-// releases the one that another waits for. The caller must hold k.mu.
+// swap resolves a deadlock in which LoadBalancers of one tenant request each other's addresses: A holds X
+// and requests Y, while B holds Y and requests X. If n is part of such a cycle, swap exchanges the
+// addresses in memory and returns true.
+//
+// The Addresses are written one by one. If only some writes succeed, one LoadBalancer holds two addresses,
+// and then releases the one that another waits for. The caller must hold k.mu.
 func (k *Allocator) swap(n ipam.Request) bool {
 	entries := k.allocations.Swap(n, func(r ipam.Ref) (ipam.Request, bool) {
 		w, ok := k.partial[r]
@@ -245,7 +250,8 @@ func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref)
 	return k.leave(ctx, name, ref, 0)
 }
 
-// leave is like RemoveHolder, and reserves the address for ref for the given time.
+// leave implements RemoveHolder. If reservation is positive, it also reserves the address for ref for that
+// long, so that a recreated LoadBalancer gets it back.
 func (k *Allocator) leave(ctx context.Context, name string, ref ipam.Ref, reservation time.Duration) error {
 	for range maxAttempts {
 		k.mu.Lock()
@@ -330,6 +336,7 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	case err == nil:
 		written.ManagedFields = nil
 		k.mu.Lock()
+		// The watch has already reported the object's deletion, so the response is outdated.
 		if slices.Contains(k.inFlight[name], written.UID) {
 			k.mu.Unlock()
 			return false, k.refresh(ctx, name)
@@ -393,6 +400,7 @@ func (k *Allocator) refresh(ctx context.Context, name string) error {
 		return fmt.Errorf("reading address %s: %w", name, err)
 	}
 	k.mu.Lock()
+	// If the object was deleted during the read, read again.
 	if err == nil && slices.Contains(k.inFlight[name], a.UID) {
 		k.mu.Unlock()
 		return k.refresh(ctx, name)

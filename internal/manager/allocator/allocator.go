@@ -37,7 +37,7 @@ type Options struct {
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
 	Applied func(proxyPool string, addresses proxystate.Version) bool
-	// Unreachable returns the unreachable proxies because of which Applied is false. It may be nil.
+	// Unreachable returns the unreachable proxies that cause Applied to return false. It may be nil.
 	Unreachable func(proxyPool string, addresses proxystate.Version) []string
 	// OutOfSync returns the proxies that may be serving addresses unknown to the hub, for example
 	// after the hub is restored from a backup. Allocation pauses in the AddressPools that those
@@ -153,7 +153,7 @@ func (k *Allocator) put(e ipam.Entry) {
 	k.allocations.Set(e)
 	// Updating an entry may free a port that a queued request needs.
 	k.dirty = k.dirty || had
-	// A queued request must learn that its published address now leads elsewhere.
+	// A queued request may still be publishing this address. Retry it, so that it learns of the new holder.
 	k.dirty = k.dirty || k.published[e.Address]
 }
 
@@ -175,8 +175,9 @@ func (k *Allocator) markChanged(e ipam.Entry) {
 	}
 }
 
-// retryWaiters reserves addresses for queued requests, oldest first, and marks the LoadBalancers
-// whose outcome changed for reconciliation. The caller must hold k.mu.
+// retryWaiters retries the queued requests, oldest first, if something has changed since their last
+// attempt. It allocates only in memory, and marks the LoadBalancers whose outcome changed for a reconcile,
+// which writes their Addresses. The caller must hold k.mu.
 func (k *Allocator) retryWaiters() {
 	if k.dirty {
 		clear(k.published) // decide adds those that still wait.
@@ -225,7 +226,8 @@ func (k *Allocator) reserve(d ipam.Decision, n ipam.Request) {
 	}
 }
 
-// SetPools replaces the pools.
+// SetPools replaces the AddressPools and retries the queued requests. It also enqueues the LoadBalancers
+// whose NAT mapping has changed or whose addresses come from DHCP.
 func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
 	before := k.allocations.NATs()
@@ -239,7 +241,7 @@ func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.unlockAndNotify()
 }
 
-// NATOf returns the NAT of a pool.
+// NATOf returns a pool's mapping from internal to public addresses.
 func (k *Allocator) NATOf(pool string) ipam.NAT {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -265,7 +267,8 @@ func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 	k.unlockAndNotify()
 }
 
-// SetOccupied replaces the addresses of a group of hosts. See [ipam.Allocations.SetOccupied].
+// SetOccupied replaces the addresses that a group of hosts uses, so that pools do not allocate them.
+// occupant names the group. See [ipam.Allocations.SetOccupied].
 func (k *Allocator) SetOccupied(occupant string, hosts ipam.Hosts) {
 	k.mu.Lock()
 	for _, pool := range k.allocations.SetOccupied(occupant, hosts) {
@@ -436,6 +439,8 @@ func (k *Allocator) HeldBy(r ipam.Ref) []ipam.Entry {
 	return k.allocations.HeldBy(r)
 }
 
+// stripe returns the lock that serializes API requests for the named Address. Addresses share a fixed
+// number of locks. Acquire it before k.mu.
 func (k *Allocator) stripe(name string) *sync.Mutex {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))

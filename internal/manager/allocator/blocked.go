@@ -9,10 +9,12 @@ import (
 	"fairlead.dev/fairlead/internal/model/ipam"
 )
 
-// blockedReleases indexes the unreachable proxies that releases wait for. It affects only messages.
+// blockedReleases records which unreachable proxies keep Addresses in the phase Releasing, so that status
+// messages can name the proxies to fence. It does not affect allocation.
 type blockedReleases struct {
 	byAddress map[string]blockedRelease
-	// counts holds the number of releases that each proxy blocks.
+	// counts holds the number of releases that each proxy blocks in each scope. A scope is one Address, one
+	// AddressPool or one namespace.
 	counts map[ipam.Scope]map[string]int
 }
 
@@ -21,6 +23,7 @@ type blockedRelease struct {
 	proxies []string
 }
 
+// set replaces the record of the named Address. If next has no proxies, it removes the record.
 func (b *blockedReleases) set(name string, next blockedRelease) {
 	if b.byAddress == nil {
 		b.byAddress = map[string]blockedRelease{}
@@ -35,6 +38,8 @@ func (b *blockedReleases) set(name string, next blockedRelease) {
 	}
 }
 
+// count adds delta to the count of each of a release's proxies in each of its scopes, and removes the
+// counts that reach zero.
 func (b *blockedReleases) count(release blockedRelease, delta int) {
 	for _, scope := range release.scopes {
 		if b.counts[scope] == nil {
@@ -97,7 +102,8 @@ func (k *Allocator) BlockingProxies(scope ipam.Scope) []string {
 	return k.blocked.proxies(scope)
 }
 
-// withBlockingProxies keeps the first sentence of a message, which has the cause, and replaces its advice.
+// withBlockingProxies adapts the message of a request that waits for unreachable proxies. It keeps the
+// first sentence, which states the cause, and replaces the rest with advice that names the proxies.
 func withBlockingProxies(message string, proxies []string) string {
 	if len(proxies) == 0 {
 		return message

@@ -16,6 +16,8 @@ func Claims(p *proxystate.Proxy) []ipam.Claim {
 	return out
 }
 
+// claimsIn returns the claims in a proxy's report for one namespace. The report for the system namespace
+// can also carry claims of other namespaces, in OrphanedAddressClaims.
 func claimsIn(p *proxystate.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
 	add := func(namespace string, s v1alpha1.AddressClaim) {

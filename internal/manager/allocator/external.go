@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// server says who serves an address. Only its backend knows when the address is safe to release.
+// server says whether Fairlead's proxies or an external provider serve an address. Only the corresponding
+// backend knows when the address is safe to release, so each backend releases only its own addresses.
 type server int
 
 const (
@@ -36,7 +37,8 @@ func serverOf(e ipam.Entry) server {
 	return servedByProxies
 }
 
-// ReleaseProxied is like Release, but keeps the address and the queued request of a provider.
+// ReleaseProxied is like Release, but affects only the addresses and the queued request of the proxy
+// backend.
 func (k *Allocator) ReleaseProxied(ctx context.Context, ref ipam.Ref) error {
 	return k.releaseFor(ctx, ref, servedByProxies)
 }
@@ -47,6 +49,8 @@ func (k *Allocator) ReleaseExternal(ctx context.Context, ref ipam.Ref) error {
 	return k.releaseFor(ctx, ref, servedByProvider)
 }
 
+// releaseFor releases those addresses of a LoadBalancer that the given server serves, including allocations
+// that are not written yet. It also removes a queued request for that server.
 func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) error {
 	k.mu.Lock()
 	for _, queue := range []map[ipam.Ref]waiter{k.waiters, k.partial} {
@@ -76,9 +80,9 @@ func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) err
 	return nil
 }
 
-// RecordProviderObject notes on an Address which provider object uses it, as KIND.GROUP/NAME. The
-// LoadBalancer has the same annotation, but a tenant can edit that one or remove the LoadBalancer.
-// If the result is nil, the record is persisted.
+// RecordProviderObject annotates an Address with the provider object that uses it, as KIND.GROUP/NAME, so
+// that the address is not released while that object exists. The LoadBalancer has the same annotation, but
+// a tenant can edit it or delete the LoadBalancer. If the result is nil, the annotation is persisted.
 func (k *Allocator) RecordProviderObject(ctx context.Context, name, object string) error {
 	a, found := k.Get(name)
 	if found && a.Object.Annotations[v1alpha1.AnnotationImplementedBy] != object {
@@ -102,8 +106,9 @@ func (k *Allocator) RecordedProviderObject(name string) string {
 	return a.Object.Annotations[v1alpha1.AnnotationImplementedBy]
 }
 
-// ProviderObject reads the provider object that is recorded on an Address from the API server. It
-// returns nil if there is none. Otherwise, the provider may still serve the address.
+// ProviderObject reads the provider object that is recorded on an Address from the API server. It returns
+// nil if none is recorded, or if the object or its CRD no longer exists. As long as the object exists, the
+// provider may still serve the address.
 func (k *Allocator) ProviderObject(
 	ctx context.Context, kinds meta.RESTMapper, live client.Reader, name string,
 ) (*unstructured.Unstructured, error) {
@@ -137,7 +142,8 @@ func (k *Allocator) ProviderObject(
 	return object, nil
 }
 
-// DeleteProviderObject starts the deletion of a result of ProviderObject, unless a user created it.
+// DeleteProviderObject starts the deletion of an object that ProviderObject returned. It deletes only
+// objects that the manager cloned from a template, and leaves those that a user created.
 func DeleteProviderObject(ctx context.Context, c client.Writer, object *unstructured.Unstructured) error {
 	_, cloned := object.GetAnnotations()[v1alpha1.AnnotationClonedFromTemplate]
 	if !cloned || object.GetDeletionTimestamp() != nil {

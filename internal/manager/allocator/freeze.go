@@ -42,6 +42,11 @@ func (k *Allocator) updateFrozen() {
 	k.allocations.SetFrozen(f)
 }
 
+// frozen returns the AddressPools in which allocation and release are paused, with the reason for each.
+// After a hub restore, proxies may serve addresses that have no Address object and so look free. A pool is
+// therefore paused while one of its proxies is frozen or has not renewed its Lease since this manager
+// started. A pool with spec.restoring is also paused until some proxy has reported. The caller must hold
+// k.mu.
 func (k *Allocator) frozen() map[string]diagnostic.Problem {
 	if k.OutOfSync == nil {
 		return nil
@@ -87,8 +92,8 @@ func (k *Allocator) poolsFor(proxyPool string) []string {
 	return slices.Compact(pools)
 }
 
-// IsForeign reports whether a proxy claims an address of an AddressPool that its proxy pool does
-// not serve.
+// IsForeign reports whether a proxy claims an address of an AddressPool that its proxy pool does not serve.
+// Such a claim must not be adopted, or a proxy could take over the addresses of other proxy pools.
 func (k *Allocator) IsForeign(c ipam.Claim) bool {
 	if c.Key.Hosts != "" {
 		return c.Key.Hosts != c.ProxyPool

@@ -13,9 +13,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// NodeTracker keeps an Allocator from allocating the addresses of Nodes and Machines that are targets. It
-// handles informer events, so that a new manager knows them all before it allocates. It is safe for
-// concurrent use.
+// NodeTracker keeps an Allocator from allocating the addresses of Nodes and Machines that are targets, in
+// case an AddressPool includes them. It handles informer events directly, so that a new manager knows all
+// those addresses before it allocates. It is safe for concurrent use.
 type NodeTracker struct {
 	allocator *Allocator
 
@@ -75,7 +75,8 @@ func (t *NodeTracker) ForgetGroup(g *v1alpha1.TargetGroup) {
 	})
 }
 
-// update edits the objects of a namespace. edit reports whether their addresses may have changed.
+// update applies edit to the objects of a namespace. If edit reports that their addresses may have changed,
+// update passes the namespace's addresses to the allocator.
 func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,7 +97,9 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 	t.allocator.SetOccupied("the Nodes or Machines of namespace "+namespace, n.hosts(namespace))
 }
 
-// hosts returns the addresses of the namespace's targets. Its users can invent those, so they are only claims.
+// hosts returns the addresses of the namespace's Nodes and Machines. The namespace's users could list false
+// addresses to exhaust a pool, so addresses that cannot be trusted are returned as Claimed. Each pool skips
+// only a limited number of those.
 func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
 	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
 		trusted, claimed := translate.NodeAddresses(tenant, maps.Values(n.groups))
@@ -105,7 +108,8 @@ func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
 
 	hosts := ipam.Hosts{InHub: true}
 	for _, g := range n.groups {
-		// An agent wrote the other groups. Their Tenant is gone, or has not been observed yet.
+		// Without a Tenant, use only the groups that the manager generated. An agent wrote the others, and
+		// their Tenant is gone or has not been observed yet.
 		isFromManager := g.Annotations[v1alpha1.AnnotationOrigin] == "" && g.Status.Tenant == "" &&
 			g.Labels[v1alpha1.LabelGeneratedFrom] != ""
 		if !isFromManager {

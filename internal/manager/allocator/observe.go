@@ -100,8 +100,10 @@ func (k *Allocator) Forget(a *v1alpha1.Address) {
 	k.unlockAndNotify()
 }
 
-// trackDeletions records the deletions of an Address until stop is called, because a response can
-// arrive after the watch has reported that its object is gone. The caller must hold the stripe.
+// trackDeletions records the deletions of an Address in k.inFlight until stop is called. The response to an
+// API request can arrive after the watch has reported the object's deletion. The caller must check
+// k.inFlight before it stores the response, or it would bring the deleted Address back into memory. The
+// caller must hold the lock k.stripe(name).
 func (k *Allocator) trackDeletions(name string) (stop func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -124,6 +126,8 @@ func (k *Allocator) removeObject(name string) {
 	}
 }
 
+// toEntry converts an Address to an in-memory allocation. It sorts the holders and their ports, so that
+// entries can be compared.
 func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 	address, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {

@@ -81,7 +81,8 @@ func (k *Allocator) annotate(ctx context.Context, a *v1alpha1.Address, want map[
 	return err == nil, err
 }
 
-// update writes a change that does not affect the allocation.
+// update writes a change that does not affect the allocation, such as an annotation. On a conflict, it
+// reloads the Address and returns an error, so that the caller retries with the current version.
 func (k *Allocator) update(ctx context.Context, next *v1alpha1.Address) error {
 	lock := k.stripe(next.Name)
 	lock.Lock()

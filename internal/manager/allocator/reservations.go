@@ -10,11 +10,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// DefaultReservation leaves time to reinstall an application.
+// DefaultReservation is the default for Options.Reservation. It leaves time to reinstall an application and
+// get the same address back.
 const DefaultReservation = 10 * time.Minute
 
-// annotationReservedUntil records a reservation in the write that starts the release of an Address,
-// because the pool's status follows later.
+// annotationReservedUntil holds the end of an Address's reservation. It is set in the write that starts the
+// release. The pool's status.reserved is written later, so a restart in between would otherwise lose the
+// reservation.
 const annotationReservedUntil = "fairlead.dev/reserved-until"
 
 // Reserve records a reservation. See [ipam.Allocations.Reserve].
@@ -54,8 +56,9 @@ func toReservedAddress(r ipam.Reservation) v1alpha1.ReservedAddress {
 	return saved
 }
 
-// HasUnsavedReservation reports whether an Address that is being released has a reservation that is
-// missing from saved, its pool's status.reserved.
+// HasUnsavedReservation reports whether an Address that is being released has a reservation that is missing
+// from saved, its pool's status.reserved. If so, the Address is the only persistent record of the
+// reservation, and must not be deleted yet.
 func (k *Allocator) HasUnsavedReservation(name string, saved []v1alpha1.ReservedAddress) bool {
 	k.mu.Lock()
 	e, _ := k.allocations.Get(name)
@@ -72,7 +75,9 @@ func (k *Allocator) HasUnsavedReservation(name string, saved []v1alpha1.Reserved
 	})
 }
 
-// LoadReservations records the reservations in a pool's status.reserved and on its Addresses. It skips malformed ones.
+// LoadReservations restores a pool's reservations, which a new manager does not have in memory. It reads
+// them from reserved, the pool's status.reserved, and from the Addresses that are being released. It skips
+// malformed ones.
 func (k *Allocator) LoadReservations(pool string, reserved []v1alpha1.ReservedAddress) {
 	for _, saved := range reserved {
 		address, err := netip.ParseAddr(saved.Address)
@@ -99,7 +104,8 @@ func (k *Allocator) LoadReservations(pool string, reserved []v1alpha1.ReservedAd
 	k.ExpireReservations(pool, now())
 }
 
-// reservationsOnAddresses returns the reservations that only a pool's Addresses record, oldest first.
+// reservationsOnAddresses returns the unexpired reservations that are recorded in annotationReservedUntil
+// on a pool's Addresses but are not in memory yet, oldest first.
 func (k *Allocator) reservationsOnAddresses(pool string) (out []ipam.Reservation) {
 	releasing := k.ReleasingInPool(pool)
 	k.mu.Lock()
@@ -122,8 +128,8 @@ func (k *Allocator) reservationsOnAddresses(pool string) (out []ipam.Reservation
 	return out
 }
 
-// ExpireReservations ends the reservations of a pool that are due. It returns the time until the next
-// one does, or 0 if there is none.
+// ExpireReservations removes the expired reservations of a pool. It returns the time until the next one
+// expires, or 0 if there is none.
 func (k *Allocator) ExpireReservations(pool string, current time.Time) time.Duration {
 	k.mu.Lock()
 	defer k.unlockAndNotify()

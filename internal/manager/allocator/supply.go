@@ -31,7 +31,8 @@ func (k *Allocator) SetSupplied(pool string, addresses []netip.Addr) map[netip.A
 	return collisions
 }
 
-// SetSupplyStatus records the state of a pool's claims, and tells the queued requests about it.
+// SetSupplyStatus records the state of a pool's claims to its IPAM provider. If the state has changed, it
+// retries the queued requests, whose messages depend on it.
 func (k *Allocator) SetSupplyStatus(pool string, status ipam.SupplyStatus) {
 	k.mu.Lock()
 	defer k.unlockAndNotify()

@@ -1,5 +1,8 @@
-// Package backend defines the interface between the manager's controllers and the systems that
-// implement LoadBalancers and Routes, and builds the LoadBalancer status from what a backend reports.
+// Package backend defines the interface between the manager's controllers and the systems that implement
+// LoadBalancers and Routes, and builds the LoadBalancer status from what a backend reports.
+//
+// Start reading at [Backend], and then at [Describe], which builds the status. The subpackage external is
+// the smallest implementation.
 //
 // To add a backend type, add its field to LoadBalancerClassSpec, declare its capabilities in
 // translate.BackendOfClass, implement Backend in a subpackage, and register it in package manager.
@@ -143,7 +146,8 @@ func (r *Request) Rejected() bool {
 // backend is the default: it handles the LoadBalancers that no other backend accepts.
 type Registry []Backend
 
-// For returns the backend that implements a LoadBalancer.
+// For returns the backend that implements a LoadBalancer. If the class is missing, that is the first
+// backend that still claims the LoadBalancer. The default backend handles the remaining cases.
 func (r Registry) For(req *Request) Backend {
 	if i := r.indexOf(req.LoadBalancer, req.Class); i >= 0 {
 		return r[i]

@@ -145,8 +145,8 @@ func setDirectForwarding(s *clusterv1.LoadBalancerStatus, req *Request, b Status
 	}
 }
 
-// targetSummary names the kind of targets in a LoadBalancer's TargetGroups. It has no numbers, because
-// one unhealthy Node would then cost a write for each LoadBalancer of its tenant.
+// targetSummary names the kind of targets in a LoadBalancer's TargetGroups, such as "Nodes". It includes no
+// counts, because one unhealthy Node would then cause a status write for each LoadBalancer of its tenant.
 func targetSummary(req *Request) string {
 	nodes, pods := 0, 0
 	for i := range req.Groups {
@@ -172,21 +172,25 @@ func targetSummary(req *Request) string {
 	return "TargetGroups"
 }
 
-// degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
-// The reason is empty if there is no problem.
+// degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer. The
+// reason is empty if there is no problem.
 func degraded(req *Request, b Status) (reason, message string) {
 	reason, message = worstProblem(req, b)
 
-	// Controllers act on the other reasons, but none may hide that an access rule is not in force.
 	skipped := slices.IndexFunc(b.Ignored, isSkippedProxy)
+	// An unreachable proxy may still serve an earlier version with weaker access rules. Always mention it
+	// in the message, but keep the reason, because controllers act on that.
 	if skipped >= 0 && reason != v1alpha1.ReasonLeaseExpired {
 		message = strings.TrimSuffix(message, ".") + "; " + b.Ignored[skipped].Message
 	}
 	return reason, message
 }
 
+// isSkippedProxy reports whether p warns of an unreachable proxy that Programmed did not wait for.
 func isSkippedProxy(p proxystate.Problem) bool { return p.Reason == v1alpha1.ReasonLeaseExpired }
 
+// worstProblem selects the problem to show in the Degraded condition, which has only one reason. The cases
+// are in order of priority. If none applies, it joins the warnings about ignored settings.
 func worstProblem(req *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
 	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
@@ -195,7 +199,8 @@ func worstProblem(req *Request, b Status) (reason, message string) {
 	unreachable := slices.IndexFunc(b.Ignored, func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) })
 	skipped := slices.IndexFunc(b.Ignored, isSkippedProxy)
 	switch failure := trafficFailure(req, b); {
-	case unreachable >= 0 && !translate.ForService(req.LoadBalancer): // Nothing may hide this before a Cluster gets its endpoint.
+	// This comes first, so that an unreachable address is noticed before it becomes a Cluster's endpoint.
+	case unreachable >= 0 && !translate.ForService(req.LoadBalancer):
 		p := b.Ignored[unreachable]
 		if b.AddressProblem != nil { // The user has already asked for another address, and needs to know why that failed.
 			return p.Reason, p.Message + ". " + b.AddressProblem.Message
@@ -213,7 +218,9 @@ func worstProblem(req *Request, b Status) (reason, message string) {
 		return syncProblem.Reason, syncProblem.Message
 	case skipped >= 0:
 		return b.Ignored[skipped].Reason, b.Ignored[skipped].Message
-	case passive >= 0: // Clients can forge this, so it must not hide the reasons above, which controllers act on.
+	// Clients can fake failed connections, so this must not hide the reasons above, which controllers act
+	// on.
+	case passive >= 0:
 		p := b.Ignored[passive]
 		return p.Reason, p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)
 	case b.Degraded != nil:
@@ -236,7 +243,8 @@ func worstProblem(req *Request, b Status) (reason, message string) {
 	return joined.Reason, joined.Message
 }
 
-// trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
+// trafficFailure returns why connections to a programmed LoadBalancer fail, or nil. It checks the tenant's
+// tunnel, then whether there are usable targets, and then the failures that the backend reports.
 func trafficFailure(req *Request, b Status) *diagnostic.Problem {
 	down := translate.TunnelFailure(req.Tenant, req.LoadBalancer.Spec.ClassName, tenancy.Items(req.Groups))
 	if down != nil && translate.HasTargets(req.LoadBalancer) {
@@ -282,8 +290,9 @@ func trafficFailure(req *Request, b Status) *diagnostic.Problem {
 	return nil
 }
 
-// backendFailure returns a problem if a weighted backend has no usable target for one of the addresses.
-// It ignores backends with a priority, because their share goes to the others.
+// backendFailure checks the ports that split their traffic between weighted backends
+// (spec.ports[].backends). It returns a problem if such a backend has no usable target in the IP family of
+// one of the addresses. It ignores backends with a priority, because their share goes to the others.
 func backendFailure(req *Request, addresses []clusterv1.LoadBalancerAddress) *diagnostic.Problem {
 	for _, p := range req.LoadBalancer.Spec.Ports {
 		for _, backend := range p.Backends {

@@ -17,8 +17,8 @@ import (
 // Status is the result of Backend.Ensure.
 type Status struct {
 	Addresses []clusterv1.LoadBalancerAddress
-	// TargetFamilies has the IP family of the targets behind each address of an external load balancer.
-	// That address can be a hostname, or of another family.
+	// TargetFamilies maps each address of an external load balancer to the IP family that its targets need.
+	// The address itself does not tell, because it can be a hostname or of another family.
 	TargetFamilies        map[string]clusterv1.IPFamily
 	Allocated, Programmed Outcome
 	// AnnouncedBy is the value of status.announcedBy.
@@ -32,7 +32,8 @@ type Status struct {
 	// Ignored lists the settings that the backend could not apply, and any failures to forward
 	// traffic to the targets.
 	Ignored []proxystate.Problem
-	// Direct is the proxies' answer to a request for direct forwarding. It is nil until they all have one.
+	// Direct says whether the proxies can forward the LoadBalancer directly. It is nil unless the
+	// LoadBalancer requests that and is Programmed, and while the proxies are still testing it.
 	Direct *Outcome
 	// ReportsNoTargets is true if the backend itself reports when no target is serving.
 	ReportsNoTargets bool

@@ -94,6 +94,8 @@ func (b *withProxies) State() ObserverState {
 	return s
 }
 
+// Observe implements TargetObserver. It returns the current backend's observations, except that a draining
+// target is not drained until the proxies confirm it too.
 func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	observeCurrent, err := b.current.Observe(ctx, g, entryOf)
 	if err != nil {

@@ -15,15 +15,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// maxLabels bounds the keys and lookups that a tenant can cause with one hostname. A longer name counts
-// as the wildcard for its last labels, which only adds to the results.
+// maxLabels bounds the keys and lookups that a tenant can cause with one hostname. A longer name is treated
+// as a wildcard for its last maxLabels labels. That can add false matches, but loses no true ones.
 const maxLabels = 8
 
 // maxHostnames bounds the keys and lookups that a tenant can cause with one object. An object with more
 // names has only keyMany, and counts as overlapping every hostname.
 const maxHostnames = 32
 
-// AllDelegations returns all of the hub's delegations. It reads every Tenant.
+// AllDelegations returns all of the hub's delegations, which say which Tenant may use which hostnames. It
+// reads every Tenant.
 func AllDelegations(ctx context.Context, c client.Reader) (tenancy.Delegations, error) {
 	classes, err := listClasses(ctx, c)
 	if err != nil {
@@ -37,7 +38,8 @@ func AllDelegations(ctx context.Context, c client.Reader) (tenancy.Delegations, 
 	return tenancy.Delegate(tenants, classes), nil
 }
 
-// Delegations returns a part of the hub's delegations. It is correct only for the given names and wildcards.
+// Delegations is like AllDelegations, but reads only the Tenants whose hostnames overlap the given names
+// and wildcards. The result is correct only for those names and wildcards.
 func Delegations(ctx context.Context, c client.Reader, hostnames []string) (tenancy.Delegations, error) {
 	if len(hostnames) == 0 {
 		return nil, nil
@@ -54,7 +56,8 @@ func Delegations(ctx context.Context, c client.Reader, hostnames []string) (tena
 	return tenancy.Delegate(tenants, classes), nil
 }
 
-// HostnameStatus returns which of its hostnames a Tenant gets.
+// HostnameStatus returns which of the hostnames that a Tenant claims it may use, given the claims of other
+// Tenants.
 func HostnameStatus(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (tenancy.HostnameStatus, error) {
 	classes, err := listClasses(ctx, c)
 	if err != nil {
@@ -92,6 +95,8 @@ func LoadBalancers(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) ([]
 	return usersOfHostnames[*clusterv1.LoadBalancer](ctx, c, &clusterv1.LoadBalancerList{}, t)
 }
 
+// usersOfHostnames returns the objects whose hostnames overlap those that t claims. empty determines their
+// kind.
 func usersOfHostnames[T client.Object](ctx context.Context, c client.Reader, empty client.ObjectList, t *v1alpha1.Tenant) ([]T, error) {
 	classes, err := listClasses(ctx, c)
 	if err != nil {
@@ -139,8 +144,10 @@ func tenantsByHostname(
 	return maps.Values(found), err
 }
 
-// subdomainsOfClasses returns the hostnames that lie in the domain of a class, without that domain.
-// coversDomain is true instead if a wildcard covers the generated names of all Tenants.
+// subdomainsOfClasses returns the hostnames that lie in the spec.ingress.domain of a class, without that
+// domain. For the domain example.com, app.prod.example.com becomes app.prod. If a wildcard such as
+// *.example.com covers a whole domain, and thus the generated names of all Tenants, it returns only
+// coversDomain.
 func subdomainsOfClasses(hostnames []string, classes iter.Seq[*v1alpha1.LoadBalancerClass]) (subdomains []string, coversDomain bool) {
 	for class := range classes {
 		if class.Spec.Ingress == nil || class.Spec.Ingress.Domain == "" {
@@ -191,7 +198,8 @@ func subdomainKeysOf(o client.Object) []string {
 	return indexKeys([]string{o.GetName(), "*." + o.GetName()})
 }
 
-// indexKeys returns the keys of an object that has the given hostnames.
+// indexKeys returns the keys under which an object with the given hostnames is indexed. For example, the
+// keys for a.example.com include "=a.example.com" and "<*.example.com".
 func indexKeys(hostnames []string) []string {
 	if len(hostnames) > maxHostnames {
 		return []string{keyMany}
@@ -228,7 +236,8 @@ func lookupKeys(hostnames []string) []string {
 	return keys.UnsortedList()
 }
 
-// shorten applies maxLabels.
+// shorten replaces a name that has more than maxLabels labels with a wildcard for its last maxLabels
+// labels.
 func shorten(name string) string {
 	labels := strings.Split(name, ".")
 	if len(labels) <= maxLabels {

@@ -1,8 +1,12 @@
-// Package overlap finds the objects whose hostnames or target ranges overlap given ones. It reads cache
-// indexes, so its cost does not depend on the number of other objects.
+// Package overlap finds the objects whose hostnames or target ranges overlap given ones. Whether a Tenant
+// may use a hostname or range depends on the other Tenants that claim it, and reading all Tenants in every
+// reconcile would be slow in a large fleet. This package reads cache indexes instead, so its cost normally
+// does not depend on the number of unrelated objects.
 //
-// The rules in package tenancy give the same result for the overlapping Tenants as for all Tenants.
-// All returned objects are shared with the cache, and must not be modified.
+// The rules in package tenancy give the same result for the overlapping Tenants as for all Tenants. All
+// returned objects are shared with the cache, and must not be modified.
+//
+// Start reading at [Delegations]. The cache must have the indexes that [Indexes] returns.
 package overlap
 
 import (
@@ -23,7 +27,9 @@ const (
 	byTargetRange = "fairlead.dev/target-range"
 )
 
-// An object has a key for each of its wildcards, names and ranges, and for each broader one that covers it.
+// Prefixes of index keys. An object has a keyEqual key for each of its names, wildcards and ranges, and a
+// keyInside key for each broader wildcard or range that covers one of them. A lookup of "<10.0.0.0/8" thus
+// finds the objects with a range inside 10.0.0.0/8.
 const (
 	keyEqual  = "="
 	keyInside = "<"

@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// NarrowerTenants returns the Tenants that have a target range inside a broader one of t.
+// NarrowerTenants returns the Tenants that have a target range strictly inside one of t's ranges.
 func NarrowerTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (iter.Seq[*v1alpha1.Tenant], error) {
 	var keys []string
 	for _, p := range tenancy.TargetRanges(t) {
@@ -20,7 +20,7 @@ func NarrowerTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (
 	return tenantsByRange(ctx, c, keys)
 }
 
-// BroaderTenants returns the Tenants that have a target range around a narrower one of t.
+// BroaderTenants returns the Tenants that have a target range that strictly contains one of t's ranges.
 func BroaderTenants(ctx context.Context, c client.Reader, t *v1alpha1.Tenant) (iter.Seq[*v1alpha1.Tenant], error) {
 	var keys []string
 	for _, p := range tenancy.TargetRanges(t) {

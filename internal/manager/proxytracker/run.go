@@ -139,6 +139,8 @@ func proxyLease(obj any) (*coordinationv1.Lease, bool) {
 	return l, ok && l.Namespace == v1alpha1.SystemNamespace
 }
 
+// reportList lists and watches the ProxyReports of all namespaces. It never accepts a stale list, whose
+// lower resource version would look like a restore of the hub.
 func reportList(c client.WithWatch) toolscache.ListerWatcher {
 	return &toolscache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {

@@ -13,8 +13,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Skipped tracks the objects whose last change counts as applied without an unreachable proxy. Its zero value is
-// ready for use, and it is safe for concurrent use.
+// Skipped tracks the objects whose latest change was reported as applied although a proxy has not applied
+// it. The manager does not wait for an unreachable proxy, but that proxy may still be running and serve the
+// earlier version, for example without a new allow list. Skipped provides the warning for the object's
+// status.
+//
+// The zero value is ready for use, and it is safe for concurrent use.
 type Skipped struct {
 	mu      sync.Mutex
 	objects map[types.NamespacedName]*skippedChange
@@ -26,22 +30,25 @@ type Version struct {
 	Need proxystate.Vector
 	// Announce is "" if proxies do not announce the object's addresses.
 	Announce lb.AnnounceMode
-	// HasWarning is true if the object's status has the warning, which an earlier manager may have written.
+	// HasWarning is true if the object's status already warns of a skipped proxy. After a restart, that is
+	// how the manager knows that its predecessor skipped one.
 	HasWarning bool
 }
 
 type skippedChange struct {
 	Version
 	// lacking names the proxies that were unreachable and have not applied the change since. exposed names
-	// those among them that may have traffic.
+	// those among them that clients may still reach.
 	lacking, exposed []string
-	// isUndecided is true if a proxy lacks the change, and a new manager does not know yet whether it is reachable.
+	// isUndecided is true if a proxy has not applied the change, and has not renewed its Lease since this
+	// manager started. It may yet turn out to be unreachable.
 	isUndecided bool
 }
 
 func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.isUndecided }
 
-// update reports whether exposed has changed.
+// update recomputes which of the pool's proxies were skipped, and reports whether c.exposed has changed. A
+// proxy that becomes reachable again stays in the lists until it has applied the change.
 func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	var lacking, exposed []string
 	c.isUndecided = false
@@ -66,7 +73,8 @@ func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	return changed
 }
 
-// Warnings returns a problem if a proxy may serve clients without the given version of an object.
+// Warnings returns a warning if a skipped proxy may serve clients without version v of an object. It tracks
+// the object until no such proxy remains, so that Changed can report when the warning changes.
 func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []proxystate.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +99,8 @@ func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []pr
 	return []proxystate.Problem{proxystate.NotInForce(c.exposed)}
 }
 
-// Changed returns the objects for which Warnings has another result after a Change.
+// Changed returns the tracked objects whose warning is different after a Change. The caller should update
+// their status.
 func (s *Skipped) Changed(t *Tracker, change Change) (keys []types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +122,7 @@ func (s *Skipped) Forget(key types.NamespacedName) {
 	delete(s.objects, key)
 }
 
-// HasWarning reports whether conditions have the warning of Skipped.
+// HasWarning reports whether the Degraded condition warns of a skipped proxy. See [Skipped].
 func HasWarning(conditions []metav1.Condition) bool {
 	degraded := meta.FindStatusCondition(conditions, clusterv1.ConditionDegraded)
 	return degraded != nil && degraded.Reason == v1alpha1.ReasonLeaseExpired

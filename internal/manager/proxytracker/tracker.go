@@ -116,6 +116,7 @@ func (f *Tracker) Pool(pool string) []*proxystate.Proxy {
 	return f.pool(pool)
 }
 
+// pool implements Pool, and caches the result until invalidate is called. The caller must hold f.mu.
 func (f *Tracker) pool(pool string) []*proxystate.Proxy {
 	views, ok := f.views[pool]
 	if !ok {
@@ -137,6 +138,7 @@ func (f *Tracker) All() []*proxystate.Proxy {
 	return f.all()
 }
 
+// all implements All. The caller must hold f.mu.
 func (f *Tracker) all() []*proxystate.Proxy {
 	pools := map[string]struct{}{}
 	for _, p := range f.proxies {
@@ -251,7 +253,9 @@ func renewal(l *coordinationv1.Lease) string {
 	return l.Spec.RenewTime.UTC().Format(time.RFC3339Nano)
 }
 
-// SetLease adds or updates a proxy's Lease.
+// SetLease adds or updates a proxy's Lease. Proxies renew their Leases constantly, so it notifies
+// subscribers only if the Lease's annotations or the proxy's liveness have changed, or if this is the first
+// renewal that the Tracker sees.
 func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

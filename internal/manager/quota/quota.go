@@ -1,4 +1,5 @@
-// Package quota applies a Tenant's quota of targets to the TargetGroups in the manager's cache.
+// Package quota finds the targets that exceed a Tenant's spec.quota.targets, using the TargetGroups in the
+// manager's cache. Its only function is [Admit].
 package quota
 
 import (

@@ -1,5 +1,10 @@
-// Package traffic sums the proxies' traffic counters, and passes them and live access logs to agents
-// and users. It keeps its state in memory, so a new leader starts from the proxies' next reports.
+// Package traffic lets teams see the traffic of their own load balancers, which is spread over shared
+// proxies. It sums the proxies' traffic counters, and passes them and live access logs to agents and users.
+// It keeps its state in memory, so a new leader starts from the proxies' next reports.
+//
+// Start reading at [Aggregator.Serve]. Proxies send reports, and three kinds of readers receive the
+// results: counters (counters.go), rates (rates.go) and access logs (logs.go). What the readers currently
+// need from the proxies is called the demand.
 package traffic
 
 import (
@@ -93,6 +98,8 @@ func (a *Aggregator) Serve(ctx context.Context, session *stream.Session) error {
 	}
 }
 
+// serveProxy receives the reports and access logs of one proxy, and sends it the demand. If the proxy
+// reconnects, only its newest stream is used.
 func (a *Aggregator) serveProxy(ctx context.Context, session *stream.Session) error {
 	proxy := session.Request.Proxy
 	a.locked(func() { a.sessions[proxy] = session })
@@ -129,6 +136,8 @@ func (a *Aggregator) isNewest(session *stream.Session) bool {
 	return a.sessions[session.Request.Proxy] == session
 }
 
+// sendDemands sends the demand to a proxy, and sends it again whenever it changes, at most once per
+// demandInterval.
 func (a *Aggregator) sendDemands(ctx context.Context, session *stream.Session) error {
 	changed := make(chan struct{}, 1)
 	a.locked(func() { a.proxies.Insert(changed) })
@@ -151,6 +160,8 @@ func (a *Aggregator) sendDemands(ctx context.Context, session *stream.Session) e
 	}
 }
 
+// demand returns what the current readers need from the proxies: whether anyone watches live rates, and
+// which access logs to send.
 func (a *Aggregator) demand() *stream.Demand {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -177,6 +188,8 @@ func (a *Aggregator) locked(f func()) {
 	f()
 }
 
+// applyReport records a proxy's report, and queues the resulting increases for the counter readers of each
+// tenant.
 func (a *Aggregator) applyReport(proxy string, report *stream.Report) {
 	if report.Layer != stream.Layer4 && report.Layer != stream.Layer7 {
 		return
@@ -196,7 +209,8 @@ func (a *Aggregator) applyReport(proxy string, report *stream.Report) {
 	}
 }
 
-// objectOf returns the Object of a LoadBalancer or Route, or false if that does not exist.
+// objectOf returns the name under which users know a LoadBalancer or Route, such as that of its Service or
+// Ingress. It returns false if the object is not in the cache.
 func (a *Aggregator) objectOf(ctx context.Context, ref lb.ObjectRef) (telemetry.Object, bool) {
 	var object client.Object
 	switch ref.Kind {

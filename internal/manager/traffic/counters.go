@@ -11,7 +11,8 @@ import (
 
 const (
 	minCountersInterval = time.Second
-	// maxCountersInterval is how soon the agent of an idle tenant learns of a missing proxy.
+	// maxCountersInterval is the longest wait for new traffic before the next message. It ensures that the
+	// agent of an idle tenant also learns of proxies that have stopped reporting.
 	maxCountersInterval = 30 * time.Second
 )
 
@@ -22,6 +23,8 @@ type counterReader struct {
 	changed chan struct{}
 }
 
+// serveCounters streams the increases of a tenant's counters to its agent, at most once per
+// minCountersInterval.
 func (a *Aggregator) serveCounters(ctx context.Context, session *stream.Session) error {
 	reader := a.addCounterReader(session.Request.Selector.Tenant)
 	defer a.removeCounterReader(reader)
@@ -60,6 +63,8 @@ func (a *Aggregator) removeCounterReader(reader *counterReader) {
 	}
 }
 
+// takeIncreases returns and clears the traffic that a reader has not received yet. It drops the traffic of
+// objects that no longer exist.
 func (a *Aggregator) takeIncreases(ctx context.Context, reader *counterReader) *stream.Increases {
 	var pending amounts
 	a.locked(func() {

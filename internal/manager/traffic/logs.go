@@ -21,7 +21,8 @@ const (
 	logBufferEntries = 500
 	// logRefreshInterval is how soon a reader follows a change of its object's Routes.
 	logRefreshInterval = 2 * time.Second
-	// maxLoggedRoutes is the number of parents that a Gateway API route can have.
+	// maxLoggedRoutes limits the Routes in one log subscription. It equals the number of parents that a
+	// Gateway API route can have.
 	maxLoggedRoutes = 32
 )
 
@@ -30,6 +31,8 @@ type logReader struct {
 	buffer       *telemetry.LogBuffer
 }
 
+// serveLogs streams the access logs of one tenant object, such as an Ingress. The proxies are subscribed to
+// the object's Routes for as long as the reader stays connected.
 func (a *Aggregator) serveLogs(ctx context.Context, session *stream.Session) error {
 	object := session.Request.Selector
 	if object.Tenant == "" {
@@ -60,7 +63,9 @@ func (a *Aggregator) serveLogs(ctx context.Context, session *stream.Session) err
 	return session.SendLogs(ctx, reader.buffer)
 }
 
-// refreshLogReader confirms the request, and then keeps the reader's Routes and warning current.
+// refreshLogReader first adds a batch without entries, which tells the client that its request was
+// accepted. It then keeps the reader's Routes and its warning about missing proxies up to date until ctx is
+// done.
 func (a *Aggregator) refreshLogReader(ctx context.Context, reader *logReader, object telemetry.Selector) {
 	warning := a.logWarning(object.Tenant)
 	reader.buffer.Add(telemetry.LogBatch{Warning: warning})
@@ -77,6 +82,7 @@ func (a *Aggregator) refreshLogReader(ctx context.Context, reader *logReader, ob
 	}
 }
 
+// logWarning returns why a tenant's access logs may be incomplete, or "".
 func (a *Aggregator) logWarning(tenant string) string {
 	if missing := a.missingProxies(tenant); len(missing) > 0 {
 		return "these proxies are not reporting, so their requests are missing: " + strings.Join(missing, ", ")
@@ -89,7 +95,7 @@ func (a *Aggregator) logWarning(tenant string) string {
 	return ""
 }
 
-// routesOf returns the Routes of an object, sorted by name.
+// routesOf returns up to maxLoggedRoutes Routes that were generated from a tenant object, sorted by name.
 func (a *Aggregator) routesOf(ctx context.Context, object telemetry.Selector) ([]lb.ObjectRef, error) {
 	list := &v1alpha1.RouteList{}
 	if err := a.hub.List(ctx, list, client.InNamespace(object.Tenant), client.UnsafeDisableDeepCopy); err != nil {
@@ -107,6 +113,8 @@ func (a *Aggregator) routesOf(ctx context.Context, object telemetry.Selector) ([
 	return routes[:min(len(routes), maxLoggedRoutes)], nil
 }
 
+// deliverLogs sanitizes a proxy's log entries, marks them with the proxy's name, and passes them to the
+// reader of a subscription. It drops them if the reader has disconnected.
 func (a *Aggregator) deliverLogs(proxy string, subscription uint64, batch telemetry.LogBatch) {
 	var reader *logReader
 	a.locked(func() { reader = a.logReaders[subscription] })

@@ -19,6 +19,8 @@ const (
 	ratesPerSecond = 50_000
 )
 
+// serveRates sends a snapshot of the current rates every snapshotInterval, or less often if the tenant
+// exceeds ratesPerSecond.
 func (a *Aggregator) serveRates(ctx context.Context, session *stream.Session) error {
 	a.changeDemand(func() { a.rateReaders++ })
 	defer a.changeDemand(func() { a.rateReaders-- })
@@ -41,7 +43,8 @@ func (a *Aggregator) serveRates(ctx context.Context, session *stream.Session) er
 	}
 }
 
-// waitForBudget charges a tenant for one snapshot. Readers of the whole fleet are not limited.
+// waitForBudget blocks until a tenant's rate limit allows another snapshot, which costs one token per
+// series. Readers of the whole fleet, whose tenant is "", are not limited.
 func (a *Aggregator) waitForBudget(ctx context.Context, tenant string) error {
 	if tenant == "" {
 		return nil
@@ -61,6 +64,8 @@ func (a *Aggregator) waitForBudget(ctx context.Context, tenant string) error {
 	return budget.WaitN(ctx, min(cost, ratesPerSecond))
 }
 
+// snapshot returns the current rates of the selected objects: in total, by object and by proxy. If limit is
+// positive, it lists at most that many objects, preferring those with the most errors and traffic.
 func (a *Aggregator) snapshot(ctx context.Context, selector telemetry.Selector, limit int) *telemetry.Snapshot {
 	var total telemetry.Counters
 	byObject := map[telemetry.Object]telemetry.Counters{}

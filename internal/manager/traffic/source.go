@@ -40,7 +40,8 @@ type source struct {
 	// tenants holds the series by namespace. size is their number.
 	tenants map[string]map[telemetry.Series]*series
 	size    int
-	// reported is the time of the last report. The source is missing after overdue.
+	// reported is the time of the last report. If no further report arrives by overdue, the source counts
+	// as missing.
 	reported, overdue time.Time
 	// recent holds the increases that cover rateWindow, oldest first.
 	recent []period
@@ -85,6 +86,8 @@ func (s *source) apply(report *stream.Report, now time.Time) amounts {
 	for ref, increase := range increases {
 		s.backlog.traffic.add(ref, increase)
 	}
+	// After a gap, the report holds more traffic than usual. Release at most catchUpSpeed times a regular
+	// interval's worth, and leave the rest in the backlog for later reports.
 	regular := min(sincePrevious, cmp.Or(report.Elapsed, report.Next), 2*stream.MaxReportInterval)
 	return s.release(time.Duration(catchUpSpeed * float64(max(regular, 0))))
 }
@@ -140,7 +143,9 @@ func (s *source) recentLength() (total time.Duration) {
 	return total
 }
 
-// release removes the traffic of the given time from the backlog.
+// release removes the given duration's share of the traffic from the backlog, and returns it. For example,
+// 1s of a 4s backlog is a quarter of each counter. A backlog longer than twice the retention is released at
+// once.
 func (s *source) release(length time.Duration) amounts {
 	if length >= s.backlog.length || s.backlog.length > 2*retention {
 		released := s.backlog.traffic
@@ -195,7 +200,7 @@ func (s *source) rates(tenant string, now time.Time) amounts {
 	return rates
 }
 
-// prune forgets the series that the proxy has left out of its reports.
+// prune forgets the series that the proxy has left out of its reports for longer than retention.
 func (s *source) prune() {
 	s.size = 0
 	for tenant, all := range s.tenants {

@@ -227,6 +227,9 @@ func compareEntries(a, b *entry) int {
 	return cmp.Or(cmp.Compare(a.Standing, b.Standing), a.Created.Compare(b.Created), cmp.Compare(a.Route.Name, b.Route.Name))
 }
 
+// admitUnlessExhausted tries to fit one Route into the tenant's budget and, where it applies, its namespace's share
+// of that budget. It returns "" or the reason for the rejection. Failed attempts cost CPU time too, so once they
+// have recomputed more than maxWastedHosts hosts, the remaining Routes are rejected without an attempt.
 func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection string) {
 	if d.wastedHosts > maxWastedHosts {
 		return "the rules are not served because too many other routes of this cluster exceed its budget; delete or correct those"

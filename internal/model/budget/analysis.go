@@ -24,6 +24,8 @@ type measurement struct {
 	analyzed, worstCase func() *footprint
 }
 
+// newMeasurement returns two estimates of a Route's footprint, each computed on first use. One analyzes the Route's
+// regular expressions, which is slow. The other skips the analysis and assumes the worst case.
 func newMeasurement(route *lb.Route, ports Ports) measurement {
 	return measurement{
 		analyzed: sync.OnceValue(func() *footprint { return measure(route, ports) }),

@@ -29,7 +29,7 @@ func CheckBlock(b *lb.Block) error {
 	return nil
 }
 
-// block returns the cost of one copy of b, which may be nil.
+// block returns the memory and the time per request for one copy of a host's block list, which may be nil.
 func (m *measurer) block(b *lb.Block) cost {
 	if b == nil {
 		return cost{}

@@ -45,7 +45,9 @@ func largeExpression(size int) expression {
 	}
 }
 
-// analyze returns the cost of matching a whole value.
+// analyze estimates Envoy's memory and time for matching a whole value against a regular expression. RE2 is fast
+// while its deterministic automaton (DFA) stays small, so analyze builds that DFA, and charges the worst case if it
+// exceeds the limits.
 func analyze(text string) expression {
 	d := &dfa{maxStates: maxDFAStates, maxSteps: maxDFASteps}
 	size, small := d.construct(text)
@@ -112,6 +114,8 @@ func (d *dfa) construct(text string) (size int, small bool) {
 	return size, d.isSmall()
 }
 
+// isSmall builds the deterministic automaton of d.program by subset construction, and reports whether that finishes
+// within d.maxStates and d.maxSteps. Matching is cheap only for expressions with a small automaton.
 func (d *dfa) isSmall() bool {
 	alphabet := d.alphabet()
 	d.states = map[string]bool{}
@@ -147,7 +151,8 @@ func kindOf(r rune) rune {
 	return '/'
 }
 
-// alphabet returns one character of each range within which the program makes no difference.
+// alphabet returns one character from each range of characters that the expression treats alike. isSmall then needs
+// to try only these, instead of all of Unicode.
 func (d *dfa) alphabet() []rune {
 	starts := map[rune]bool{0: true}
 	for i := range d.program.Inst {
@@ -178,6 +183,7 @@ func (d *dfa) resolve(state dfaState, next rune) (active []uint32) {
 	return active
 }
 
+// successor returns the instructions that are active after the automaton reads r in the given state.
 func (d *dfa) successor(state []uint32, r rune) (next []uint32) {
 	d.round++
 	d.steps += 1 + len(state)
@@ -219,6 +225,8 @@ func (d *dfa) follow(state []uint32, pc uint32, holding syntax.EmptyOp) []uint32
 	}
 }
 
+// addState queues a set of active instructions for isSmall to explore, unless it is already known. previous is the
+// last character read. It distinguishes states only if they have an assertion such as \b, which depends on it.
 func (d *dfa) addState(instructions []uint32, previous rune) {
 	slices.Sort(instructions)
 	state := dfaState{instructions: instructions, previous: noAssertions}

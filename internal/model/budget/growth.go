@@ -62,7 +62,9 @@ func ExtraRequests(rule *lb.Rule) int {
 	return int(growth / bytesPerRequest)
 }
 
-// growthWith follows a request to one backend through the stages, in Envoy's order.
+// growthWith estimates the most bytes that a rule can add to a request with requestBytes of headers and to its
+// response, including the copies for mirrors. share holds the header changes of the chosen backend. The changes are
+// applied in Envoy's order, because a later one can copy the result of an earlier one.
 func growthWith(rule *lb.Rule, share lb.ShareHeaders, requestBytes int64) int64 {
 	r := &request{headerBytes: requestBytes, uriBytes: min(requestBytes, lb.MaxPathBytes)}
 	if auth := rule.ExternalAuth; auth != nil && auth.GRPC { // It can add to the query.
@@ -139,6 +141,7 @@ func (r *request) expand(template lb.Template) size {
 	return result
 }
 
+// value returns an upper bound for the length of one part of a template, after it is expanded for this request.
 func (r *request) value(part lb.TemplatePart) size {
 	if part.IsShort() {
 		return size{constant: lb.MaxShortValueBytes}
@@ -166,6 +169,7 @@ func (r *request) line(h lb.Header) size {
 	return result
 }
 
+// addedBy returns an upper bound for the size of the header lines that changes sets or adds.
 func (r *request) addedBy(changes lb.HeaderChanges) size {
 	if len(changes.Set)+len(changes.Add) == 0 {
 		return nil
@@ -178,7 +182,8 @@ func (r *request) addedBy(changes lb.HeaderChanges) size {
 	return added
 }
 
-// changeHeaders returns what one stage adds. Only later stages can read its results.
+// changeHeaders returns the size of the headers that one set of changes adds, and records their new sizes in r.
+// Templates in later sets can copy those headers, but templates in the same set see the previous values.
 func (r *request) changeHeaders(changes lb.HeaderChanges) size {
 	if len(changes.Set)+len(changes.Add) == 0 {
 		return nil

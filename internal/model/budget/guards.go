@@ -119,6 +119,8 @@ func (m *measurer) guardStates(text string) (size, states int) {
 	return size, len(d.states)
 }
 
+// guardExpression returns the cost of a guard's regular expression. If that alone is far over the time limit, it
+// stops the analysis of further expressions, because the Route will be rejected anyway.
 func (m *measurer) guardExpression(text string) expression {
 	size, states := m.guardStates(text)
 	if states > 0 {

@@ -47,7 +47,8 @@ func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
 	})
 }
 
-// refuseRules returns a Route that only refuses the requests of the restricted rules of route.
+// refuseRules returns a Route that only refuses the requests of the restricted rules of route. It replaces a Route
+// that exceeds the budget. Dropping that Route would let less specific rules serve its protected paths to everyone.
 func refuseRules(route *lb.Route) *lb.Route {
 	out := *route
 	out.Listeners = nil
@@ -115,6 +116,9 @@ func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
 	}
 }
 
+// firstThatFits charges the budget for the first of the refusals that fits within limit, and returns its Route.
+// Refusals are the possible replacements for a Route that exceeds the budget. It returns nil if none fits, or if
+// failed attempts have already cost too much work.
 func (d *decision) firstThatFits(refusals []refusal, limit cost) *lb.Route {
 	for _, r := range refusals {
 		if d.wastedHosts > 2*maxWastedHosts {
@@ -151,6 +155,10 @@ func ownersOf(entries []*entry) map[hostKey]string {
 	return owners
 }
 
+// add records the restricted hosts of a rejected Route for which no replacement fits the budget.
+// Their requests could fall through to a wildcard or catch-all host, so add also records each such
+// pattern that is in use and has the same owner. refuseIn then makes the admitted Routes refuse all
+// requests for those hosts and patterns.
 func (u unprotectedHosts) add(r refusal, tr *tracker) {
 	for key := range r.measurement.worstCase().hosts {
 		u.names[key] = r.route.Name

@@ -38,6 +38,9 @@ type termination struct {
 
 func (t termination) bytes() int64 { return t.hosts * t.bytesPerHost }
 
+// terminationsOf collects the cost of listeners that decrypt TLS and pass the connection on without parsing HTTP.
+// Each host on such a listener needs its own TLS context. The listener and its hosts can come from different Routes,
+// so the number of hosts and the bytes per host are returned separately, for the tracker to multiply.
 func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 	terminations := map[listenerKey]termination{}
 	loadBalancer := keyOf(route, "").parent.Value()
@@ -63,6 +66,8 @@ func terminationsOf(route *lb.Route, ports Ports) map[listenerKey]termination {
 	return terminations
 }
 
+// addTermination adds (sign 1) or removes (sign -1) one Route's contribution to a listener that decrypts TLS for
+// passthrough hosts, and updates the total memory. See terminationsOf.
 func (tr *tracker) addTermination(key listenerKey, change termination, sign int) {
 	previous := tr.terminations[key]
 	next := termination{

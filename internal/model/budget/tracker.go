@@ -156,7 +156,9 @@ func (tr *tracker) tryAdd(f *footprint, limit cost) usage {
 
 func (tr *tracker) remove(f *footprint) { tr.change(f, -1) }
 
-// change adds f if sign is 1, and removes it if sign is -1.
+// change adds the footprint of a Route to the running totals if sign is 1, and removes it if sign is -1. It
+// recomputes every host that inherits from the Route. The result has the new total memory and the slowest of those
+// hosts.
 func (tr *tracker) change(f *footprint, sign int) usage {
 	tr.bytes += int64(sign) * f.fixedBytes
 	tr.work += int64(sign) * f.work
@@ -192,7 +194,8 @@ func (tr *tracker) change(f *footprint, sign int) usage {
 	return result
 }
 
-// reserve counts a Route's use of r. It adds the hosts whose cost that changes to affected.
+// reserve adds (sign 1) or removes (sign -1) a Route's use of r, a cost that several Routes share and that is
+// charged only once, such as a TLS filter chain. It adds the hosts whose cost changes to affected.
 func (tr *tracker) reserve(r reservation, sign int, affected map[hostKey]bool) {
 	before := tr.reserved[r]
 	tr.reserved[r] += sign
@@ -211,6 +214,8 @@ func (tr *tracker) reserve(r reservation, sign int, affected map[hostKey]bool) {
 	}
 }
 
+// declare adds (sign 1) or removes (sign -1) the cost of one Route's rules for a host. It also indexes which
+// wildcards and aliases relate to the host, so that affectedBy can find the hosts that inherit a change.
 func (tr *tracker) declare(key hostKey, host *hostFootprint, sign int) {
 	tr.rules.set(key, tr.rules[key].plus(host.rules.times(sign)))
 	tr.unlisted.set(key, tr.unlisted[key].plus(host.unlisted.times(sign)))

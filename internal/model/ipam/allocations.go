@@ -266,7 +266,8 @@ func updateIndex[K comparable](index map[K]map[string]struct{}, key K, name stri
 	case sign > 0:
 		names[name] = struct{}{}
 	default:
-		if delete(names, name); len(names) == 0 {
+		delete(names, name)
+		if len(names) == 0 {
 			delete(index, key)
 		}
 	}
@@ -387,6 +388,7 @@ func (l *Allocations) usageOf(namespace string) *Usage {
 	return &Usage{}
 }
 
+// tally updates the pool's usage counters for one allocation. sign is 1 when e is added, and -1 when it is removed.
 func (p *poolState) tally(e Entry, sign int64) {
 	p.servedBy[e.ProxyPool] += int(sign)
 	if !p.contains(e) {

@@ -51,6 +51,7 @@ func (c *chooser) checkNewAllocation(pool *poolState) *diagnostic.Problem {
 	return checkAutomatic(pool)
 }
 
+// checkFamily returns a problem if the pool cannot provide any address of the IP family that is being allocated.
 func (c *chooser) checkFamily(pool *poolState) *diagnostic.Problem {
 	switch {
 	case c.family == AnyFamily, slices.Contains(pool.IPAMFamilies, c.family):

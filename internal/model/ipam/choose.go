@@ -266,7 +266,10 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diagnostic.Problem) {
 	return c.tryAllocate(want, slices.Contains(c.Published, want))
 }
 
-// tryAllocate allocates want. If implicit is true, the pool does not need to be requestable.
+// tryAllocate returns the steps that give the LoadBalancer the specific address want, or the reason why it cannot
+// have it. The address can be reclaimed from a pending release, shared with its holders, or newly allocated.
+// implicit means that Fairlead chose want rather than the user, so the pool does not need to allow requests for
+// addresses.
 func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diagnostic.Problem) {
 	for _, e := range c.allReleasing {
 		if e.Address == want {
@@ -411,6 +414,8 @@ func (c *chooser) create(pool *poolState, a netip.Addr) []Step {
 	}}}
 }
 
+// exhausted returns the problem that the user sees when a pool has no free address. If addresses of the pool are
+// being released, it also records that the request waits for them.
 func (c *chooser) exhausted(pool *poolState) *diagnostic.Problem {
 	resource := "address"
 	if c.family != AnyFamily {

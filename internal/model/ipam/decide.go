@@ -72,6 +72,8 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	return d
 }
 
+// newChooser prepares the working state for deciding one LoadBalancer's request. It normalizes the request, and
+// looks up the addresses that the LoadBalancer already holds or is releasing.
 func (l *Allocations) newChooser(n Request, applied func(Entry) bool) *chooser {
 	n = l.Resolve(n)
 	n.Ports = SortPorts(n.Ports)
@@ -89,6 +91,9 @@ func (l *Allocations) newChooser(n Request, applied func(Entry) bool) *chooser {
 	return c
 }
 
+// decide chooses an address for each IP family that the LoadBalancer requests, and lists the held addresses that are
+// no longer needed. If it gets no address, or lacks a required family, the LoadBalancer keeps what it has and the
+// Decision gives the reason.
 func (c *chooser) decide() Decision {
 	n, allocated := c.Request, c.allAllocated
 	families := n.Families

@@ -7,4 +7,6 @@
 //
 // The package does no I/O and never reads the clock. Decisions depend only on the contents of the
 // index, not on the order in which entries were added.
+//
+// Start with [Allocations.Decide] in decide.go.
 package ipam

@@ -28,7 +28,8 @@ type Hosts struct {
 // minSkippedInHub is the number of addresses that every pool skips for Hosts with InHub set.
 const minSkippedInHub = 32
 
-// limitIn returns how many of the Claimed addresses a pool skips. The result may be Unlimited.
+// limitIn returns how many of the Claimed addresses a pool skips. The result may be Unlimited. A tenant reports its
+// own hosts' addresses, so without a limit it could invent enough to block the pool.
 func (h Hosts) limitIn(p *poolState) int {
 	if h.InHub {
 		half := min(max(p.v4.size, p.v6.size)/2, math.MaxInt32)

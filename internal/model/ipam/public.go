@@ -154,6 +154,8 @@ func (l *Allocations) publicMessage(n Request, message string) string {
 	return strings.Join(parts, " ")
 }
 
+// publicName returns how a message to the user names the internal address a: by its public IP address or hostname if
+// it is behind NAT or an external load balancer, or as "<pending>" if that load balancer has none yet.
 func (l *Allocations) publicName(a netip.Addr) string {
 	if names := slices.Sorted(maps.Keys(l.translated[a])); len(names) > 0 {
 		public := l.entries[names[0]].Public[0]

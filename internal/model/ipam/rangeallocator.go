@@ -67,6 +67,8 @@ func (a *rangeAllocator) index(addr netip.Addr) int {
 
 func (a *rangeAllocator) free() int64 { return a.size - a.skipped - a.held }
 
+// setSubnets records the pool's subnets, and counts the addresses in them that are allocated only on request, such
+// as IPv4 addresses that end in .0 or .255. The count keeps the number of free addresses correct without a scan.
 func (a *rangeAllocator) setSubnets(subnets []Range) {
 	a.subnets = subnets
 	for _, r := range a.ranges {

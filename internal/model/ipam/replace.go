@@ -30,7 +30,8 @@ func (c *chooser) avoids(a netip.Addr) bool {
 	return c.search != forAny && c.suspects.Has(a) || slices.Contains(c.Foreign, a)
 }
 
-// allocateNew allocates a free address. It picks a suspect one only if no pool has another.
+// allocateNew allocates a free address. It first avoids suspects, the addresses that a LoadBalancer had to replace
+// because another host seemed to use them. It picks a suspect only if no pool has another address.
 func (c *chooser) allocateNew() ([]Step, *diagnostic.Problem) {
 	wanted := len(c.wants)
 	steps, problem := c.allocateLowest()

@@ -317,7 +317,9 @@ func (c *chooser) checkReserved(pool *poolState, address netip.Addr) *diagnostic
 		address, last.Until.UTC().Format(time.RFC3339))
 }
 
-// mayRequest reports whether r gives way to a request for its address.
+// mayRequest reports whether the LoadBalancer may have an address that it requests, although r reserves it for a
+// former holder. The former holder may, and so may the load balancers of its tenant that it admits. Other requests
+// must be newer than the reservation, and another tenant gets the address only if it is the next free one anyway.
 func (c *chooser) mayRequest(pool *poolState, r *Reservation) bool {
 	sameTenant := r.Holder.Namespace == c.Namespace
 	switch {

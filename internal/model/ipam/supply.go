@@ -75,7 +75,8 @@ func (l *Allocations) supplierOf(address netip.Addr) *poolState {
 	return nil
 }
 
-// updateSpare must be called after an entry for the address is added or removed.
+// updateSpare keeps track of which addresses from an IPAM provider are spare, that is, claimed by a pool but not
+// allocated. Call it after an entry for the address is added or removed.
 func (l *Allocations) updateSpare(address netip.Addr) {
 	pool := l.supplierOf(address)
 	if pool == nil {
@@ -148,7 +149,8 @@ func (l *Allocations) SetSupplied(pool string, addresses []netip.Addr) (collisio
 	return collisions, changed
 }
 
-// otherUse names what else than the given pool uses an address, or returns "".
+// otherUse describes what uses an address apart from the given pool, such as another AddressPool or a proxy's host.
+// It returns "" if nothing does.
 func (l *Allocations) otherUse(pool string, address netip.Addr) string {
 	if e, held := l.At(address); held && e.Pool != pool {
 		return "an allocation of AddressPool " + e.Pool
@@ -315,7 +317,9 @@ func (l *Allocations) DemandOf(pool string, waiting []Request) Demand {
 	return d
 }
 
-// wantsWithinQuota returns the wants that fit into the quota that p leaves, and adds them to p.
+// wantsWithinQuota returns those of the LoadBalancer's wanted IPAM addresses that its quota allows, so that the pool
+// does not claim addresses that it could not allocate. p is the quota that older waiting requests of the namespace
+// will use. The result is added to p.
 func (c *chooser) wantsWithinQuota(p *promise) []Want {
 	c.Owner.Quota.LoadBalancers = reduceLimit(c.Owner.Quota.LoadBalancers, p.loadBalancers)
 	c.Owner.Quota.Ports = reduceLimit(c.Owner.Quota.Ports, p.ports)
@@ -346,7 +350,8 @@ func reduceLimit(limit, used int) int {
 	return max(limit-used, 0)
 }
 
-// unclaimed returns the addresses for [Demand.Unclaimed]. It scans the entries only if there are any.
+// unclaimed returns the pool's allocated or releasing addresses that its IPAM provider no longer assigns to it, in
+// order. It scans the entries only if the counters show that there are any.
 func (l *Allocations) unclaimed(pool string) []netip.Addr {
 	p, s := l.pools[pool], l.supplies[pool]
 	if p.allocated+p.releasing == int64(len(s.addresses)-len(s.spare)) {

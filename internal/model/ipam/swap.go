@@ -17,6 +17,9 @@ func (l *Allocations) Swap(n Request, waiting func(Ref) (Request, bool)) []Entry
 	return slices.Concat(l.swapFamily(n, IPv4, waiting), l.swapFamily(n, IPv6, waiting))
 }
 
+// swapFamily resolves a deadlock in which LoadBalancers wait for each other's addresses of family f, as when two
+// Services exchange their requested IPs. It follows the chain of holders from first. If that leads back to first
+// within maxSwap steps, it returns the entries with their new holders. Otherwise it returns nil.
 func (l *Allocations) swapFamily(first Request, f Family, waiting func(Ref) (Request, bool)) []Entry {
 	var swapped []Entry
 	n := first
@@ -54,7 +57,8 @@ func (c *chooser) awaitedEntry() (Entry, bool) {
 	return c.At(requested[0])
 }
 
-// mayTakeOver reports whether the LoadBalancer may replace the only holder of e.
+// mayTakeOver reports whether the LoadBalancer may replace the only holder of e. This happens only in a swap, where
+// the address changes its holder without being released.
 func (c *chooser) mayTakeOver(e Entry) bool {
 	pool := c.pools[e.Pool]
 	switch {

@@ -40,6 +40,9 @@ type aliasIndex struct {
 	closed  map[tenantHost]bool
 }
 
+// indexAliases relates each alias to its originals. Here, an alias is a second hostname that repeats one Route's
+// rules for another host, the original. The merge uses the index to refuse, on the alias, the paths that other
+// Routes restrict on the original.
 func indexAliases(routes []Attachment) aliasIndex {
 	index := aliasIndex{
 		originals:  map[tenantHost][]string{},
@@ -130,7 +133,9 @@ func (m *hostMerger) withInheritedDenials(lineage []*Host) []*Host {
 	return slices.Insert(lineage, 1, inherited)
 }
 
-// unservedWildcardDenials returns the denials that an original would inherit from unserved wildcards.
+// unservedWildcardDenials returns the refusing rules of the wildcard hosts that cover original, have the same owner,
+// and are in Route.Unserved. The alias, a second hostname for original, needs them so that clients cannot use it to
+// avoid the wildcards' restrictions.
 func (index aliasIndex) unservedWildcardDenials(alias tenantHost, original string) (denials []*Rule) {
 	// An unserved original without restrictions is not in the index.
 	owner := cmp.Or(index.owners[tenantHost{alias.tenant, original}], index.owners[alias])
@@ -154,7 +159,8 @@ func (v *VirtualHost) Denials() VirtualHost {
 	return VirtualHost{Listener: v.Listener, Name: v.Name, Depth: v.Depth, Owner: v.Owner, Rules: denyRestricted(v.Rules)}
 }
 
-// restrictUnserved returns r, or a copy whose Unserved hosts have only matches that s supports.
+// restrictUnserved adapts the refusing rules in r.Unserved to a data plane, by replacing the matches that it does
+// not support. It returns a copy, or r itself if there are no such hosts.
 func (s HTTPSupport) restrictUnserved(r *Route) *Route {
 	if len(r.Unserved) == 0 {
 		return r

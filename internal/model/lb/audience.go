@@ -42,7 +42,8 @@ func (r *Rule) credentials() string {
 	return r.BasicAuth.Credentials
 }
 
-// allowsMore reports whether a may serve a client that b refuses.
+// allowsMore reports whether a may serve a client that b refuses. If so, a client could avoid the restriction of
+// rule b with a spelling of the path that matches rule a.
 func allowsMore(a, b *Rule) bool {
 	switch {
 	case a.RefusesAll():
@@ -82,7 +83,8 @@ func authenticateAlike(a, b *Rule) bool {
 	return a.SatisfyAny == b.SatisfyAny && a.credentials() == b.credentials() && reflect.DeepEqual(a.ExternalAuth, b.ExternalAuth)
 }
 
-// allWithin runs for each pair of a host's rules. It takes linear time if both lists are sorted.
+// allWithin reports whether each range in inner is contained in a range in outer. It runs for each pair of a host's
+// rules, and takes linear time if both lists are sorted.
 func allWithin(inner, outer []netip.Prefix) bool {
 	if slices.Equal(inner, outer) {
 		return true

@@ -42,7 +42,9 @@ func (a *ClientAuth) RequiresCertificate() bool {
 	return a != nil && (a.Mode == ClientAuthRequired || a.Subject != "")
 }
 
-// enforces reports whether a rule with the settings own can be served on a host with a. Both can be nil.
+// enforces reports whether a host's settings for client certificates, a, are at least as strict as a rule's own. A
+// client presents its certificate before it names a path, so all rules of a host share one setting, and a rule can
+// be served only if that setting satisfies it. Both can be nil.
 func (a *ClientAuth) enforces(own *ClientAuth) bool {
 	switch {
 	case a == nil:
@@ -54,7 +56,8 @@ func (a *ClientAuth) enforces(own *ClientAuth) bool {
 	return a.Usable() && own.Usable() && a.TrustID == own.TrustID && a.Mode <= own.Mode && sameSubjects
 }
 
-// clientAuthOf returns the settings for a host, or nil. Its rules must be in the order of their Routes.
+// clientAuthOf chooses the one setting for client certificates that applies to all rules of a host, or returns nil.
+// The first usable setting that requires a certificate wins. The rules must be in the order of their Routes.
 func clientAuthOf(h *Host) (chosen *ClientAuth) {
 	for _, rule := range h.Rules {
 		auth := rule.ClientAuth

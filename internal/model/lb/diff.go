@@ -53,6 +53,7 @@ func Diff(old, next *Config) Changes {
 	return c
 }
 
+// addSnapshot appends the differences between two Snapshots of one tenant to c. Either can be nil.
 func (c *Changes) addSnapshot(id TenantID, old, next *Snapshot) {
 	if old == nil {
 		old = &Snapshot{}

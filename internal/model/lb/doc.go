@@ -15,4 +15,6 @@
 // Configs and goroutines, and compared by value.
 //
 // The package imports only the standard library and package regex.
+//
+// Start with Config in config.go. Diff compares two Configs, and MergeHosts combines the Routes of a port.
 package lb

@@ -339,7 +339,9 @@ func isCanary(r *Route) bool {
 	return found
 }
 
-// deny returns rules that need no missing feature and refuse the requests of the given ones.
+// deny returns rules that refuse the requests of the given ones, and that use only features of this data plane. They
+// replace rules that cannot be served, so that no less specific rule gets those requests. Canaries are skipped,
+// because their main rule covers their requests.
 func (s HTTPSupport) deny(rules []*Rule) (denials []*Rule) {
 	for _, rule := range rules {
 		if rule.Canary {

@@ -161,6 +161,8 @@ func newGuard(guard Guard, rule *Rule, expression string) Step {
 	return Step{Rule: &Rule{Tenant: rule.Tenant, Route: rule.Route, Match: match}, Guard: guard, Unattributed: rule.Percent > 0}
 }
 
+// spellingGuards returns the guards that match other spellings of a rule's path, such as /ADMIN for /admin, so that
+// those requests cannot avoid the rule's restrictions. A rule for GET also gets a guard for HEAD.
 func spellingGuards(rule *Rule, form PathForm) []Step {
 	guard := newGuard(GuardSpelling, rule, form.spellings(&rule.Match))
 	if rule.Method != http.MethodGet {

@@ -159,6 +159,8 @@ type hostMerger struct {
 	sharedTLS          map[TenantID]TLSPolicy
 }
 
+// addListeners declares a host for each Gateway listener that the Route has on the port being merged. The first
+// listener with a given hostname wins.
 func (m *hostMerger) addListeners(a Attachment) {
 	for i, l := range a.Route.Listeners {
 		if l.Port != m.port.Number || m.listeners[l.Hostname] != nil {
@@ -184,7 +186,8 @@ func (m *hostMerger) listenerFor(tenant TenantID, v *VirtualHost) (l *RouteListe
 	return nil, false
 }
 
-// addVirtualHost must be called in the order of precedence. The first tenant gets the name.
+// addVirtualHost merges one Route's rules and settings for a hostname into the Host of that name. Call it for the
+// Routes in order of precedence: the first tenant gets the name, and the first Route that has a setting decides it.
 func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHost) {
 	listener, ok := m.listenerFor(tenant, v)
 	if !ok {
@@ -326,6 +329,9 @@ func (m *hostMerger) useListenerCertificates(h *Host) {
 	}
 }
 
+// inheritCertificate chooses the TLS certificate for lineage[0], which is followed by the less specific hosts that
+// it inherits from. It prefers the certificate of the most specific host, then the host's fallback certificate, and
+// then, if allowed, the default certificate of the tenant or the hub. It returns the zero value if there is none.
 func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 	for _, h := range lineage {
 		if h.Certificate != (CertificateID{}) {
@@ -370,7 +376,8 @@ func inheritRules(lineage []*Host) []*Rule {
 	return append(rules, fallbacks...)
 }
 
-// withoutHTTPSRedirects modifies the slice, but not the rules.
+// withoutHTTPSRedirects adapts rules for an HTTPS port, where a redirect to HTTPS would loop. It modifies the slice,
+// but not the rules.
 func withoutHTTPSRedirects(rules []*Rule) []*Rule {
 	for i, rule := range rules {
 		if rule.RedirectToHTTPS {

@@ -46,7 +46,8 @@ func (m MergedHosts) Update(routes []Attachment, port HTTPPort, toggled map[Cert
 	return next
 }
 
-// differingAttachments returns those that are in only one of the lists.
+// differingAttachments returns the Attachments that are in only one of the lists: those of the Routes that were
+// added, removed or changed.
 func differingAttachments(a, b []Attachment) []Attachment {
 	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
 		a, b = a[1:], b[1:]
@@ -63,6 +64,8 @@ func differingAttachments(a, b []Attachment) []Attachment {
 	return slices.DeleteFunc(both, func(x Attachment) bool { return counts[x] > 1 })
 }
 
+// usersOfCertificates returns the Routes that may use one of the given certificates, by name or as a default. Their
+// hosts must be merged again when such a certificate appears or disappears.
 func usersOfCertificates(routes []Attachment, ids map[CertificateID]bool) (users []Attachment) {
 	if len(ids) == 0 {
 		return nil

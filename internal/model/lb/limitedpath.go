@@ -24,7 +24,8 @@ type LimitedPath struct {
 // plainExpression matches the expressions that ignore case, and have no escape and only their leading slash.
 var plainExpression = regexp.MustCompile(`^\(\?i\)[(?:^]*/[^/%\\-]*$`)
 
-// LimitedPath returns nil if r has no limits, or takes only a share of its requests.
+// LimitedPath returns a description of the other spellings of r's path, so that a request for /LOGIN can count
+// toward the client limits of /login. It returns nil if r has no limits, or takes only a share of its requests.
 func (r *Rule) LimitedPath() *LimitedPath {
 	if r.ClientLimits == nil || !needsSpellingGuards(r) {
 		return nil
@@ -79,7 +80,8 @@ func wordsOf(text string) (words []string) {
 	return words
 }
 
-// requiredWords returns words that every match of re has.
+// requiredWords returns words that occur, in order, in every match of re. They allow a cheap test that rules out
+// most paths without evaluating the expression.
 func requiredWords(re *syntax.Regexp) (words []string) {
 	switch re.Op {
 	case syntax.OpLiteral:

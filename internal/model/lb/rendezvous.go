@@ -48,6 +48,8 @@ type ranked struct {
 	seed   uint64
 }
 
+// newRanking prepares targets for weighted rendezvous hashing, in which every target gets a score for each slot and
+// the best score wins. It groups the targets by weight, because scores of equal weight can be compared directly.
 func newRanking(targets []Target, order []permutation) *ranking {
 	r := &ranking{}
 	indexByWeight := map[uint64]int{}

@@ -47,6 +47,8 @@ func (r ResponseRewriter) replaceAttribute(attributes []string, name string, tar
 	}
 }
 
+// replace applies the first matching rewrite to a redirect location, cookie path or cookie domain in a response. A
+// domain must match completely, ignoring case and a leading dot. The others match by prefix.
 func (r ResponseRewriter) replace(target RewriteTarget, value string) string {
 	for _, rewrite := range r.Rewrites {
 		if rewrite.Target != target {
@@ -64,6 +66,8 @@ func (r ResponseRewriter) replace(target RewriteTarget, value string) string {
 	return value
 }
 
+// expand substitutes the request's scheme and host in a rewrite's template. ${host} is in lower case and has no
+// port, whereas ${header.host} is the Host header as the client sent it.
 func (r ResponseRewriter) expand(template Template) string {
 	if !strings.Contains(string(template), "$") {
 		return string(template)

@@ -141,7 +141,8 @@ func (f PathForm) literal(text string) string {
 	return out.String()
 }
 
-// character returns an expression for one character, or for one byte that is not valid UTF-8.
+// character returns a regular expression for the spellings of one character in a path, such as "-" and "%2d". text
+// can also be one byte that is not valid UTF-8.
 func (f PathForm) character(text string) string {
 	c, size := utf8.DecodeRuneInString(text)
 	if isAlphanumeric(c) {
@@ -160,6 +161,8 @@ func (f PathForm) character(text string) string {
 	return anyOf(options)
 }
 
+// escape returns a regular expression for the bytes of text as they appear in a path of form f: percent-encoded, or
+// decoded.
 func (f PathForm) escape(text string) string {
 	format := "%%%02x"
 	if f == DecodedPaths {
@@ -247,7 +250,8 @@ func endsInWord(re *syntax.Regexp, before bool) bool {
 	return before
 }
 
-// classSpellings lets any escape stand for the members of a class that are not letters or digits.
+// classSpellings returns a regular expression for the ways in which a path can spell a member of a character class.
+// For simplicity, any percent-encoded byte can stand for the members that are not letters or digits.
 func classSpellings(class *syntax.Regexp) string {
 	var printable strings.Builder
 	var hasPunctuation, hasNonASCII bool
@@ -318,7 +322,9 @@ func excludeParameters(expression string) string {
 	return after
 }
 
-// excludeSemicolonsBeforeEnd modifies re, after which the path may end.
+// excludeSemicolonsBeforeEnd modifies re so that its character classes match a semicolon only if nothing has to
+// follow them. Some applications ignore a path parameter, reading /admin;.css as /admin, so a pattern such as
+// .*\.css must not match across one. re must be a part of the expression after which the path may end.
 func excludeSemicolonsBeforeEnd(re *syntax.Regexp) {
 	if re.Op != syntax.OpConcat {
 		for _, sub := range re.Sub {
@@ -339,7 +345,8 @@ func excludeSemicolonsBeforeEnd(re *syntax.Regexp) {
 	}
 }
 
-// excludeSemicolons modifies the classes in re.
+// excludeSemicolons removes ";" from every character class in re, including ".", so that they cannot match the start
+// of a path parameter. It modifies re.
 func excludeSemicolons(re *syntax.Regexp) {
 	for _, sub := range re.Sub {
 		excludeSemicolons(sub)
@@ -361,7 +368,7 @@ func excludeSemicolons(re *syntax.Regexp) {
 	re.Rune = ranges
 }
 
-// isOptional reports whether re matches at the end of a path.
+// isOptional reports whether re can match the empty text at the end of a path, as "/?" and "$" do.
 func isOptional(re *syntax.Regexp) bool {
 	switch re.Op {
 	case syntax.OpStar, syntax.OpQuest, syntax.OpEmptyMatch, syntax.OpEndText, syntax.OpEndLine:
@@ -430,7 +437,8 @@ func withDotSegment(count string) *syntax.Regexp {
 
 var anyGroupReference = regexp.MustCompile(`\$[1-9]`)
 
-// adjoinsDotOrGroup reports whether a rewrite can put a second dot next to one from a group, as /$1.$2 does.
+// adjoinsDotOrGroup reports whether a rewrite can put a second dot next to one from a group, as /$1.$2 does. The
+// rewritten path could then contain "..", and leave the directory that the rule publishes.
 func adjoinsDotOrGroup(rewrite string, number int) bool {
 	reference := "$" + strconv.Itoa(number)
 	othersAsDots := anyGroupReference.ReplaceAllStringFunc(rewrite, func(found string) string {

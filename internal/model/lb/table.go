@@ -200,6 +200,8 @@ func (t *Table) Order(hash uint64) iter.Seq[int] {
 	}
 }
 
+// yieldRanked yields the targets of a slot in failover order. It computes the full ranking only if the caller does
+// not stop at the first target, which is stored in the table.
 func (t *Table) yieldRanked(slot int, yield func(int) bool) {
 	if !yield(int(t.slots[slot])) {
 		return

@@ -84,6 +84,8 @@ func (t Template) Parts() ([]TemplatePart, error) {
 	return parts, nil
 }
 
+// parseVariable parses a token such as ${host}, ${header.accept} or ${escaped.uri}, and reports whether it is a
+// known variable.
 func parseVariable(token string) (TemplatePart, bool) {
 	text := strings.TrimSuffix(strings.TrimPrefix(token, "${"), "}")
 	text, escaped := strings.CutPrefix(text, "escaped.")

@@ -60,7 +60,8 @@ func (r *Route) ForUnknownClients() (*Route, UnknownClientEffect) {
 	return &out, worst
 }
 
-// closeToUnknownClients changes h, but nothing that it points to.
+// closeToUnknownClients adapts h to a frontend that cannot see its clients' IP addresses. Restrictions by address
+// then fail closed. It returns the worst effect on the host or its rules. It changes h, but nothing that it points to.
 func (h *VirtualHost) closeToUnknownClients() UnknownClientEffect {
 	worst := NoEffect
 	if h.Block != nil && NeedsClientAddress(h.Block.Sources) {
@@ -79,7 +80,9 @@ func (h *VirtualHost) closeToUnknownClients() UnknownClientEffect {
 	return worst
 }
 
-// closeToUnknownClients changes r, but nothing that it points to.
+// closeToUnknownClients adapts r to a frontend that cannot see its clients' IP addresses. No client is exempt from
+// limits or authentication, and a rule that needs an allow or deny list refuses everyone. It changes r, but nothing
+// that it points to.
 func (r *Rule) closeToUnknownClients() UnknownClientEffect {
 	effect := NoEffect
 	if r.ClientLimits != nil {

@@ -22,6 +22,9 @@ type choice struct {
 	perSubnet map[netip.Prefix]int
 }
 
+// choose selects the Nodes that should run a proxy, and records a reason for each. It first covers the subnets in
+// which addresses are announced, and then fills up to in.Limit, spread over zones. It can exceed the limit to keep
+// proxies that clients, BGP routers or a restored hub depend on.
 func choose(in Input) *choice {
 	c := &choice{reasons: map[string]string{}, perZone: map[string]int{}, perSubnet: map[netip.Prefix]int{}}
 	for _, n := range in.Nodes {

@@ -165,6 +165,7 @@ func NewProxy(proxy *v1alpha1.Proxy) Proxy {
 	return p
 }
 
+// routersOf returns the sorted peers of a proxy's BGP sessions, or nil if any session is not established.
 func routersOf(sessions []v1alpha1.BGPSession) (routers []string) {
 	for _, session := range sessions {
 		if !session.Established {
@@ -176,6 +177,8 @@ func routersOf(sessions []v1alpha1.BGPSession) (routers []string) {
 	return routers
 }
 
+// phaseOf reduces a Proxy's spec and status to the Phase from which Plan decides whether the proxy serves or can be
+// removed.
 func phaseOf(proxy *v1alpha1.Proxy) Phase {
 	status := &proxy.Status
 	switch {
@@ -192,6 +195,8 @@ func phaseOf(proxy *v1alpha1.Proxy) Phase {
 	}
 }
 
+// drainPhaseOf returns the progress of a draining proxy. It is NotServing until the proxy reports that incoming
+// traffic has stopped, HandedOver while connections remain open, and then Drained.
 func drainPhaseOf(announcement *v1alpha1.ProxyAnnouncement) Phase {
 	switch {
 	case announcement == nil || announcement.OpenConnections == nil || announcement.IncomingTraffic != v1alpha1.TrafficStopped:

@@ -2,6 +2,8 @@
 //
 // A label excludes the surplus Nodes. Proxies therefore start without the manager, and a hub with
 // no more Nodes than the limit has no labels.
+//
+// Start with Plan in plan.go.
 package placement
 
 import (

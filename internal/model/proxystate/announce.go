@@ -53,7 +53,8 @@ func Announcers(subnets []Subnet, a netip.Addr) (names []string) {
 // Yields holds the sorted names of the proxies that leave each address to the others.
 type Yields map[netip.Addr][]string
 
-// YieldsOf merges what a pool's proxies report.
+// YieldsOf returns, for each address, the sorted names of the proxies that yield it to their peers because of a
+// fault.
 func YieldsOf(pool []*Proxy) Yields {
 	yields := Yields{}
 	for _, p := range pool {

@@ -3,4 +3,6 @@
 // never confirms a removal or a release.
 //
 // Only Liveness keeps state. Its callers must pass times from a single monotonic clock.
+//
+// Start with NewProxy, and then read EvaluateProgrammed, PendingRemoval and PendingRelease.
 package proxystate

@@ -36,6 +36,8 @@ func PendingRelease(a Release, proxies []*Proxy) []Waiting {
 	return out
 }
 
+// pendingReleaseReason returns why p may still serve a released address, or "" if it has confirmed that it does not.
+// The manager must not reuse the address until then. The reason is a phrase that follows the proxy's name.
 func (p *Proxy) pendingReleaseReason(a Release) string {
 	switch {
 	case !p.Reported:
@@ -92,6 +94,8 @@ func PendingRemoval(m Removal, proxies []*Proxy) []Waiting {
 	return out
 }
 
+// pendingRemovalReason returns why p may still send traffic to a removed target, or "" if it has confirmed that it
+// does not. The reason is a phrase that follows the proxy's name.
 func (p *Proxy) pendingRemovalReason(m Removal) string {
 	if !p.Reported {
 		return p.unreportedReason()

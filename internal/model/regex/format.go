@@ -52,7 +52,8 @@ func formatGroup(out *strings.Builder, opening string, options []*syntax.Regexp)
 	out.WriteString(")")
 }
 
-// formatClass relies on isPlainASCII: either a class or its complement has few characters.
+// formatClass writes a character class in RE2 syntax. A class that extends to the last Unicode character is written
+// in negated form, such as [^/]. isPlainASCII ensures that either a class or its complement has few characters.
 func formatClass(class *syntax.Regexp) string {
 	if !slices.Contains(class.Rune, unicode.MaxRune) {
 		return class.String()

@@ -36,7 +36,8 @@ func IsSyntaxError(err error) bool {
 	return errors.As(err, &invalid)
 }
 
-// parse measures text before each step whose cost text could multiply.
+// parse parses an untrusted regular expression. It checks the length and the characters before parsing, and the
+// estimated program size afterward, because a short expression can need a lot of memory to parse or compile.
 func parse(text string) (*syntax.Regexp, error) {
 	if len(text) > maxLength {
 		return nil, errTooLarge
@@ -123,6 +124,8 @@ func (s *Set) Embed(before, pattern, after string) (*Expression, error) {
 	return expression, err
 }
 
+// charge counts an expression's length toward the total of the Set. It returns an error if the expression or the
+// total would be too long.
 func (s *Set) charge(length int) error {
 	switch {
 	case length > maxLength:

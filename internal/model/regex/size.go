@@ -17,6 +17,8 @@ func ProgramSize(re *syntax.Regexp) int {
 	return frame + nodeSize(re)
 }
 
+// nodeSize estimates how many instructions re compiles to, without compiling it. A counted repetition such as a{100}
+// multiplies the size of its operand.
 func nodeSize(re *syntax.Regexp) int {
 	size := 0
 	for _, sub := range re.Sub {

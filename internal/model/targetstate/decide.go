@@ -189,6 +189,8 @@ type targetCounts struct {
 	active, pending int
 }
 
+// countRemaining counts the targets that are meant to keep serving: those that are already active, and those that
+// are not yet. The counts keep the last active target from being drained too early.
 func countRemaining(l LoadBalancer, targets []Target) targetCounts {
 	var s targetCounts
 	for i := range targets {
@@ -235,6 +237,9 @@ func (m *Target) wasListed() bool {
 	return true
 }
 
+// decide returns the next state of one Machine or Node behind a LoadBalancer: its entry in the TargetGroup, and
+// whether it needs the hook that delays its deletion. s counts the targets that are meant to keep serving. Nothing
+// changes while l has a FrozenReason.
 func decide(l LoadBalancer, m *Target, s targetCounts) Decision {
 	if l.FrozenReason != "" {
 		return Decision{State: m.PreviousState, Reason: ReasonFrozen, Message: l.FrozenReason, DesiredGroupState: m.GroupState, Hook: m.HasHook}
@@ -282,7 +287,9 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	return d
 }
 
-// decideInferredDrain drains a target that has a Cause, unless no other target is active.
+// decideInferredDrain handles a target that nobody asked to drain, but whose Machine is about to stop serving, for
+// example for an in-place update or because it leaves etcd (see Cause). It drains the target, unless no other is
+// active.
 func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 	if s.active == 0 {
 		d := m.serve()

@@ -91,7 +91,9 @@ func inEffectByAge(tenants iter.Seq[*v1alpha1.Tenant]) []*v1alpha1.Tenant {
 // hostnameOwners maps names and patterns to their Tenant.
 type hostnameOwners map[string]*v1alpha1.Tenant
 
-// assignHostnames needs tenants sorted from oldest to newest.
+// assignHostnames decides which Tenant owns each hostname and wildcard. Names that a Tenant already has in its
+// status come first, then those that classes generate for it. Other requested names are granted only if they take
+// nothing from these. tenants must be sorted from oldest to newest, because the oldest wins a tie.
 func assignHostnames(tenants []*v1alpha1.Tenant, classes iter.Seq[*v1alpha1.LoadBalancerClass]) hostnameOwners {
 	established := hostnameOwners{}
 	for _, t := range tenants {
@@ -131,7 +133,8 @@ func generatedHostnames(t *v1alpha1.Tenant, classes iter.Seq[*v1alpha1.LoadBalan
 // add gives a name to t unless it has an owner.
 func (o hostnameOwners) add(name string, t *v1alpha1.Tenant) { o[name] = cmp.Or(o[name], t) }
 
-// rival returns the Tenant from which t would take a name, or nil.
+// rival returns the other Tenant that owns name or the nearest wildcard above it, and that would lose it if t got
+// the name. It returns nil if there is none, or if the wildcard's owner lists the name as an exception.
 func (o hostnameOwners) rival(name string, t *v1alpha1.Tenant) *v1alpha1.Tenant {
 	if owner := o[name]; owner != nil && owner != t {
 		return owner

@@ -1,5 +1,7 @@
 // Package tenancy decides which Tenant owns a namespace and which class a LoadBalancer gets by
 // default. All components must agree on both, so the results never depend on the order of the input.
+//
+// Start with TenantOf and DefaultClass. Delegate decides which Tenant owns a hostname.
 package tenancy
 
 import (

@@ -189,6 +189,8 @@ func (g *allocationIndex) set(name string, a *v1alpha1.Address) map[holder]bool 
 	return touched
 }
 
+// remove takes the parsed Address l, which may be nil, out of the index. It adds to touched the LoadBalancers that
+// must be translated again: the holders of l, and those that claim one of the same sockets and may now get it.
 func (g *allocationIndex) remove(l *allocation, touched map[holder]bool) {
 	if l == nil {
 		return
@@ -217,6 +219,9 @@ func (g *allocationIndex) remove(l *allocation, touched map[holder]bool) {
 	}
 }
 
+// add indexes the parsed Address l, which may be nil, by name, holder and socket. It adds to touched the
+// LoadBalancers that must be translated again: the holders of l, and those that claim one of the same sockets and
+// may now lose it.
 func (g *allocationIndex) add(l *allocation, touched map[holder]bool) {
 	if l == nil {
 		return

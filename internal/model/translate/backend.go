@@ -131,6 +131,7 @@ func unknownBackend() Backend {
 	return b
 }
 
+// proxyBackend describes the backend of classes with spec.proxy, whose traffic Fairlead's own proxies forward.
 func proxyBackend() Backend {
 	return Backend{
 		Type:          BackendProxy,

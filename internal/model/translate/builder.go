@@ -57,6 +57,8 @@ func (b *Builder) Set(o metav1.Object) { b.update(o, false) }
 // Delete removes the object with the same type, namespace and name as o.
 func (b *Builder) Delete(o metav1.Object) { b.update(o, true) }
 
+// update records that a hub object was created, changed or deleted. It marks the affected namespaces as dirty, so
+// that the next call of Config translates only what has changed.
 func (b *Builder) update(o metav1.Object, deleted bool) {
 	switch o := o.(type) {
 	case *clusterv1.LoadBalancer:
@@ -123,6 +125,9 @@ func (b *Builder) namespace(name string, deleted bool) *namespace {
 	return n
 }
 
+// setClass stores a LoadBalancerClass, or removes it if c is nil. If its spec has changed, the LoadBalancers and
+// Routes of that class are marked for translation. A changed domain marks all Routes, because it can change which
+// tenant may use a hostname.
 func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 	old := b.classes[name]
 	if c == nil {
@@ -147,6 +152,9 @@ func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 	}
 }
 
+// setTenant stores a Tenant, or removes it if t is nil, and marks everything that depends on its quotas and
+// permissions for translation. If the change affects which tenant may use a hostname, that includes the Routes of
+// all namespaces.
 func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 	old := b.tenants[name]
 	if t == nil {
@@ -246,6 +254,8 @@ func (b *Builder) Config() *lb.Config {
 	return b.config
 }
 
+// syncNamespace translates the objects of one hub namespace that are marked as dirty, and updates the namespace's
+// Snapshot. It resolves targets first, because changed targets can make further LoadBalancers and Routes dirty.
 func (b *Builder) syncNamespace(n *namespace) {
 	var d delta
 	n.admit(b.names)

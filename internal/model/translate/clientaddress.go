@@ -17,7 +17,9 @@ type clientSource struct {
 	unknown           string
 }
 
-// clientSourceOf accepts nil.
+// clientSourceOf returns how the proxies learn a client's IP address when an external load balancer is in front of
+// Address a: from a PROXY header, or not at all, with the reason. It returns the zero value if a is nil or has no
+// external load balancer.
 func clientSourceOf(a *v1alpha1.Address) clientSource {
 	if a == nil || a.Spec.External == nil {
 		return clientSource{}
@@ -37,7 +39,8 @@ func clientSourceOf(a *v1alpha1.Address) clientSource {
 	return out
 }
 
-// setClientSource updates an Address, or removes it if a is nil.
+// setClientSource records how clients are identified on an Address (see clientSourceOf), or forgets it if a is nil.
+// If an update changes that, the LoadBalancers that hold the Address are marked for translation.
 func (b *Builder) setClientSource(name string, a *v1alpha1.Address) {
 	old, next := b.clientSources[name], clientSourceOf(a)
 	if next.address.IsValid() {
@@ -57,7 +60,9 @@ func (b *Builder) setClientSource(name string, a *v1alpha1.Address) {
 	}
 }
 
-// identifyClients adapts the new frontends of l to the external load balancers in front of them.
+// identifyClients adapts the new frontends of l to the external load balancers in front of them. Such a load
+// balancer can hide the client's IP address. Source ranges then cannot be enforced, so a frontend that has them
+// refuses all clients, and l gets a Problem that explains why.
 func (b *Builder) identifyClients(l *clusterv1.LoadBalancer, out *outputs) {
 	byAddress := map[netip.Addr]clientSource{}
 	for _, name := range b.allocations.byHolder[holder{l.Namespace, l.Name}] {

@@ -5,6 +5,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
+// contourBackend describes the backend of classes with spec.contour. It hands Routes to Contour, an ingress
+// controller in the hub, and serves no LoadBalancers.
 func contourBackend() Backend {
 	return Backend{
 		Type:          BackendContour,
@@ -22,6 +24,8 @@ func contourBackend() Backend {
 	}
 }
 
+// validateContourClass reports the class settings that Fairlead cannot pass to Contour. Security settings reject the
+// class, because ignoring them would be unsafe. The others only degrade it.
 func (f *validator) validateContourClass(class *v1alpha1.LoadBalancerClass) {
 	spec := &class.Spec
 	hasSharedLoadBalancer := spec.Ingress != nil && spec.Ingress.SharedLoadBalancer != ""

@@ -53,7 +53,8 @@ func (b *Builder) socketsBypassNodes(n *namespace, g *lb.Group) bool {
 	return b.targetRules.local.EBPFServices && n.isHubCluster() && !slices.ContainsFunc(g.Targets, isOwn)
 }
 
-// adaptToEBPF returns s, which may be nil, with the changes that the host's network plugin requires.
+// adaptToEBPF returns s, which may be nil, adapted to a host whose network plugin implements Services with eBPF in
+// place of kube-proxy. On other hosts it returns s unchanged. See ebpfAdapter.adapt for the changes.
 func (b *Builder) adaptToEBPF(n *namespace, s *lb.Snapshot) *lb.Snapshot {
 	if s == nil || !b.targetRules.local.EBPFServices {
 		return s
@@ -92,6 +93,10 @@ func (a *ebpfAdapter) hasLocalTarget(p *lb.Pool) bool {
 	return found
 }
 
+// adapt returns a copy of f that works on a host whose network plugin implements Services with eBPF. Direct
+// forwarding to the host's own cluster becomes NAT. If a target is a node port of this host, the frontend uses a
+// listening socket instead of kernel forwarding, where possible. Settings that are lost this way are reported as
+// Problems.
 func (a *ebpfAdapter) adapt(f lb.Frontend) *lb.Frontend {
 	n := a.namespace
 	for _, p := range a.snapshot.PoolsOf(&f) {

@@ -7,6 +7,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
+// externalBackend describes the backend of classes with spec.hooksOnly. Another system manages the load balancer,
+// and reports the state of its targets in annotations.
 func externalBackend() Backend {
 	return Backend{
 		Type:          BackendExternal,

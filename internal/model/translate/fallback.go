@@ -100,6 +100,8 @@ func (c *fallbackCollector) add(p *lb.Pool, protocol lb.Protocol, origin v1alpha
 	}
 }
 
+// addAPIServers records which API servers of pool p Cluster API does not report as ready. The health checker uses
+// that when an API server's answer to a check is inconclusive (see lb.Fallback).
 func (c *fallbackCollector) addAPIServers(p *lb.Pool) {
 	key, group := fallbackKey{p.Group, p.Check}, c.snapshot.Groups[p.Group]
 	if c.byKey[key] != nil || group == nil {
@@ -119,6 +121,8 @@ func (c *fallbackCollector) addAPIServers(p *lb.Pool) {
 	c.result[p.Check] = append(c.result[p.Check], f)
 }
 
+// addTCPPort records a node port that can show whether a Node is alive when its health port is unreachable. The
+// ports are grouped by the namespace of their origin in the tenant cluster.
 func (c *fallbackCollector) addTCPPort(f *lb.Fallback, origin v1alpha1.Origin, port uint16) {
 	key := portListKey{f, origin.Namespace}
 	i, exists := c.portLists[key]
@@ -130,7 +134,8 @@ func (c *fallbackCollector) addTCPPort(f *lb.Fallback, origin v1alpha1.Origin, p
 	f.TCPPorts[i] = append(f.TCPPorts[i], port)
 }
 
-// checksNodes reports whether p has targets, and asks kube-proxy or its replacement about them.
+// checksNodes reports whether the targets of p are Nodes with an HTTP health check, which kube-proxy or its
+// replacement answers. It returns false for a pool without targets.
 func (c *fallbackCollector) checksNodes(p *lb.Pool) bool {
 	group := c.snapshot.Groups[p.Group]
 	if p.Check.Kind != lb.CheckHTTP || group == nil || len(group.Targets) == 0 {
@@ -143,7 +148,9 @@ func (c *fallbackCollector) checksNodes(p *lb.Pool) bool {
 	return g != nil && g.object.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
 }
 
-// newFallback returns a Fallback without ports. l may be nil.
+// newFallback starts the evidence for inconclusive health checks of g. It lists the targets that are not draining.
+// If l, which may be nil, has its own health check, as with externalTrafficPolicy Local, it lists only the Nodes
+// with a ready Pod. The caller adds the ports.
 func newFallback(g *lb.Group, l *clusterv1.LoadBalancer) *lb.Fallback {
 	f := &lb.Fallback{}
 	ready := sets.New[string]()

@@ -108,6 +108,8 @@ func reuseFrontend(f *lb.Frontend, previous []*lb.Frontend) *lb.Frontend {
 	return f
 }
 
+// hostPortProblem explains to the user why frontend f uses NAT instead of direct forwarding: one of its targets is a
+// proxy's host, where unchanged packets could reach a daemon that listens on the same port.
 func (b *Builder) hostPortProblem(n *namespace, object lb.ObjectRef, f *lb.Frontend) lb.Problem {
 	cause := fmt.Sprintf("a target is a load balancer host, whose own port %d could be reached by direct forwarding; ", f.ID.Port)
 	// Without node ports, NAT needs the agent to select Pod targets, which it does for this reason.

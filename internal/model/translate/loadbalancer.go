@@ -147,6 +147,8 @@ func (o *outputs) addPools(in *inputs, p clusterv1.Port, frontend *lb.Frontend) 
 	}
 }
 
+// frontend builds the lb.Frontend for port p of the LoadBalancer on one allocated address. It also decides whether
+// the proxy announces the address and adds it to the host. addPools sets the targets afterward.
 func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
 	var announce lb.AnnounceMode

@@ -146,6 +146,9 @@ func (n *namespace) admit(names map[string][]netip.Addr) {
 	}
 }
 
+// putTargetGroup stores a parsed TargetGroup, or removes it if next is nil, and reports whether the namespace must
+// be translated again. It invalidates the cached targets of matching selectors, unless the new version has
+// equivalent targets and the same labels.
 func (n *namespace) putTargetGroup(name string, next *targetGroup) bool {
 	old := n.targetGroups[name]
 	if old == nil && next == nil {
@@ -246,7 +249,8 @@ func insert[V any](m map[string]map[string]V, k, name string, v V) {
 }
 
 func remove[V any](m map[string]map[string]V, k, name string) {
-	if delete(m[k], name); len(m[k]) == 0 {
+	delete(m[k], name)
+	if len(m[k]) == 0 {
 		delete(m, k)
 	}
 }

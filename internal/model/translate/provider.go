@@ -16,6 +16,8 @@ const ProviderGroup = "infrastructure.cluster.x-k8s.io"
 // templateSuffix marks a template kind: a FooTemplate is used to create a Foo.
 const templateSuffix = "Template"
 
+// providerBackend describes the backend for load balancers that an infrastructure provider implements. The
+// provider's own resource, named by the LoadBalancer or created from the class's template, reports their status.
 func providerBackend() Backend {
 	return Backend{
 		Type:            BackendProvider,

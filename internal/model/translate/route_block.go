@@ -30,7 +30,8 @@ func CheckBlock(in *v1alpha1.Block) error {
 	return budget.CheckBlock(block)
 }
 
-// convertBlock returns nil if in blocks nothing.
+// convertBlock converts a Route's block list, which refuses requests by client address, User-Agent or Referer. It
+// returns nil if in blocks nothing.
 func convertBlock(in *v1alpha1.Block, expressions *regex.Set) (*lb.Block, error) {
 	if in == nil || len(in.SourceRanges)+len(in.UserAgents)+len(in.Referers) == 0 {
 		return nil, nil
@@ -69,7 +70,9 @@ func ParseRange(text string) (netip.Prefix, bool) {
 	return prefix.Masked(), !prefix.Addr().Is4In6()
 }
 
-// headerPatterns avoids regular expressions where it can, because each host has its own copy of them.
+// headerPatterns converts the block list entries for one header. As in nginx, an entry is an exact value, "~"
+// followed by a regular expression, or "~*" followed by one that ignores case. The result avoids regular expressions
+// where it can, because each host has its own copy of them.
 func headerPatterns(header string, texts []string, expressions *regex.Set) ([]lb.HeaderPattern, error) {
 	var patterns []lb.HeaderPattern
 	var values []string
@@ -122,6 +125,8 @@ func alternatives(expression string) []string {
 	return strings.Split(inner, "|")
 }
 
+// searchPattern returns a pattern that finds expression anywhere in a header value. Plain text, such as "badbot",
+// becomes a substring match, which is cheaper than a regular expression.
 func searchPattern(expression string, ignoreCase bool, expressions *regex.Set) (lb.HeaderPattern, error) {
 	if expression == "" {
 		return lb.HeaderPattern{}, errors.New("an empty expression would match every request; remove it")

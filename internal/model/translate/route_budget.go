@@ -32,6 +32,8 @@ func RouteCandidate(r *v1alpha1.Route, model *lb.Route, own *clusterv1.LoadBalan
 	}
 }
 
+// standingOf tells budget admission whether a Route is not admitted yet, was admitted in its current generation, or
+// has been edited since it was admitted.
 func standingOf(r *v1alpha1.Route) budget.Standing {
 	switch r.Status.AdmittedGeneration {
 	case 0:
@@ -48,7 +50,8 @@ func sameRank(a, b *v1alpha1.Route) bool {
 	return standingOf(a) == standingOf(b) && a.CreationTimestamp.Equal(&b.CreationTimestamp)
 }
 
-// httpPorts returns the zero value if l is nil or has no HTTP ports.
+// httpPorts counts the HTTP and HTTPS ports, addresses and source ranges of l, which multiply the memory that its
+// Routes cost Envoy. It returns the zero value if l is nil or has no HTTP ports.
 func httpPorts(l *clusterv1.LoadBalancer) (ports budget.Ports) {
 	if l == nil || !HasHTTPPorts(l) {
 		return ports

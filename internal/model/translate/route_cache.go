@@ -103,7 +103,9 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 	return r
 }
 
-// routeModel returns nil if object is nil, is invalid, or is not for this proxy pool.
+// routeModel converts a Route to its lb form, before the tenant's budget is applied. It returns nil if object is
+// nil, is invalid, or is not for this proxy pool. A Route with a field that this version does not know refuses its
+// traffic, because the field could be a restriction.
 func (b *Builder) routeModel(n *namespace, object *v1alpha1.Route) *lb.Route {
 	if object == nil {
 		return nil
@@ -131,6 +133,8 @@ func (b *Builder) currentDelegations() tenancy.Delegations {
 	return b.delegations
 }
 
+// addPools creates an lb.Pool for each valid backend of the Route, with the targets that the backend selects. It
+// records those selections in r.uses, so that a change of targets updates the Route.
 func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 	defaults := defaultsOf(class)
 	for _, backend := range r.object.Spec.Backends {

@@ -90,6 +90,8 @@ func tlsPolicy(layers ...*v1alpha1.TLSPolicy) (lb.TLSPolicy, error) {
 	return out, nil
 }
 
+// mergeTLSPolicies combines TLS policies field by field. A field that a later policy sets overrides the earlier
+// ones.
 func mergeTLSPolicies(layers []*v1alpha1.TLSPolicy) (merged v1alpha1.TLSPolicy) {
 	for _, layer := range layers {
 		if layer == nil {
@@ -123,6 +125,8 @@ func tlsVersion(version v1alpha1.TLSVersion) (uint16, error) {
 	return 0, fmt.Errorf("the version %.16q is not supported; use 1.0, 1.1, 1.2 or 1.3", version)
 }
 
+// joinSupported joins the names of cipher suites or curves with colons, as OpenSSL lists them. It returns an error
+// for an unsupported or repeated name. kind is the noun for that error.
 func joinSupported(kind string, names, supported []string) (string, error) {
 	for i, name := range names {
 		if !slices.Contains(supported, name) {

@@ -35,6 +35,8 @@ func (c *ruleConverter) convertAuthentication() error {
 	return nil
 }
 
+// externalAuth converts the settings of an authenticator, the external service that the proxy asks whether to allow
+// each request. An unavailable backend is an error, so that the rule is never served without authentication.
 func (c *ruleConverter) externalAuth(in *v1alpha1.ExternalAuth) (*lb.ExternalAuth, error) {
 	out := &lb.ExternalAuth{
 		Forward:         in.Style == v1alpha1.ExternalAuthForward,
@@ -59,6 +61,8 @@ func (c *ruleConverter) externalAuth(in *v1alpha1.ExternalAuth) (*lb.ExternalAut
 	return out, checkExternalAuth(out)
 }
 
+// checkExternalAuth validates the tenant's settings for an external authenticator before they reach the data plane:
+// its templates, its path, and the headers that are sent to it or copied from its response.
 func checkExternalAuth(auth *lb.ExternalAuth) error {
 	if auth.GRPC && auth.Backend == (lb.BackendID{}) {
 		return errors.New("a gRPC authenticator needs a backend; set externalAuth.backend")

@@ -16,6 +16,8 @@ var errAffinityThroughNodePort = fmt.Errorf(
 		"set the annotation %s to Pod, or join with --tunnel",
 	v1alpha1.AnnotationTargetType)
 
+// convertAffinity converts the rule's session affinity, which keeps a client on one target by a cookie, a header, or
+// the hash of a template.
 func (c *ruleConverter) convertAffinity() error {
 	in := c.in.Affinity
 	switch {

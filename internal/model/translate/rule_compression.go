@@ -7,7 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// convertCompression must follow convertDestination. It relies on the CRD to validate the encodings.
+// convertCompression sets the encodings with which responses are compressed. A rule without a backend gets none, so
+// this must run after convertDestination. The CRD validates the encodings.
 func (c *ruleConverter) convertCompression() error {
 	if in := c.in.Compression; in != nil && len(c.out.Destinations()) > 0 {
 		c.out.Compression = lb.Compression{

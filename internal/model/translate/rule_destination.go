@@ -9,6 +9,7 @@ import (
 var errConflictingDestinations = errors.New(
 	"the rule has conflicting destinations; set only one of backend, split, redirect and response, and mirrors only with a backend")
 
+// convertDestination sets where the rule forwards requests: to one backend, or to a weighted split of several.
 func (c *ruleConverter) convertDestination() error {
 	if c.in.Backend != "" && len(c.in.Split) > 0 {
 		return errConflictingDestinations

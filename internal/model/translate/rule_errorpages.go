@@ -7,7 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// convertErrorPages relies on the CRD to validate the statuses.
+// convertErrorPages converts the setting that replaces error responses with pages from another backend. It ignores
+// the setting if that backend is unavailable. The CRD validates the statuses.
 func (c *ruleConverter) convertErrorPages() error {
 	in := c.in.ErrorPages
 	if in == nil || len(in.StatusCodes) == 0 {

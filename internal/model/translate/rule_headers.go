@@ -22,7 +22,8 @@ func (c *ruleConverter) convertHeaderChanges() (err error) {
 	return err
 }
 
-// shareHeaders returns nil if the backend changes no headers of its own.
+// shareHeaders converts the header changes that apply to only one backend of a weighted split. It returns nil if the
+// backend has none.
 func shareHeaders(in *v1alpha1.WeightedBackend) (*lb.ShareHeaders, error) {
 	if in.RequestHeaders == nil && in.ResponseHeaders == nil {
 		return nil, nil
@@ -48,6 +49,8 @@ func requestHeaderChanges(in *v1alpha1.HeaderChanges) (lb.HeaderChanges, error) 
 	return out, err
 }
 
+// headerChanges converts and validates the headers that a rule sets, adds or removes in a request or a response.
+// isReserved identifies the headers that tenants must not change.
 func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb.HeaderChanges, error) {
 	if in == nil {
 		return lb.HeaderChanges{}, nil

@@ -11,6 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/regex"
 )
 
+// convertMatch converts the conditions that select the rule's requests: path, method, headers, query parameters and,
+// for a canary, a percentage.
 func (c *ruleConverter) convertMatch() error {
 	m := pathMatch(c.in.Path)
 	m.Method = c.in.Method
@@ -29,6 +31,8 @@ func (c *ruleConverter) convertMatch() error {
 	return checkMatch(&m)
 }
 
+// pathMatch converts a rule's path condition. A rule without one is a default backend, which matches every path as a
+// fallback. Rank, which orders overlapping rules, defaults to the length of the path.
 func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 	if in == nil {
 		return lb.Match{PathType: lb.PathPrefix, Path: "/", Rank: len("/"), Fallback: true}
@@ -62,7 +66,8 @@ func checkMatch(m *lb.Match) error {
 	return checkPath(m.Path)
 }
 
-// checkExpressions completes checkMatch. expressions holds those of the object's earlier rules.
+// checkExpressions validates the regular expressions of m, which checkMatch does not parse. expressions holds those
+// of the object's earlier rules, because their total size is limited.
 func checkExpressions(m *lb.Match, expressions *regex.Set) error {
 	for _, condition := range slices.Concat(m.Headers, m.Query) {
 		if !condition.Regex {

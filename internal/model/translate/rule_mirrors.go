@@ -13,6 +13,8 @@ const maxMirrors = 4
 
 var mirrorHostnamePattern = regexp.MustCompile(`^[a-z0-9.-]{1,253}(:\d{1,5})?$`)
 
+// convertMirrors converts the backends that receive copies of the rule's requests. A mirror's Weight is the number
+// of requests per million that it gets. Unavailable backends are skipped.
 func (c *ruleConverter) convertMirrors() error {
 	if len(c.in.Mirrors) > maxMirrors {
 		return fmt.Errorf("the rule has more than %d mirrors; remove some", maxMirrors)

@@ -9,6 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// convertRedirects converts the redirect to HTTPS and the rule's explicit redirect. Paths for ACME challenges are
+// never redirected to HTTPS, because the host may not have a certificate yet.
 func (c *ruleConverter) convertRedirects() error {
 	isChallenge := c.in.Path != nil && strings.HasPrefix(c.in.Path.Value, lb.ACMEChallengePath)
 	c.out.RedirectToHTTPS = c.in.RedirectToHTTPS && !isChallenge

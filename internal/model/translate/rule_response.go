@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// convertResponse converts a fixed response, which the proxy sends itself instead of forwarding the request.
 func (c *ruleConverter) convertResponse() error {
 	in := c.in.Response
 	if in == nil {

@@ -9,7 +9,8 @@ import (
 // maxRewriteVariables bounds the text that a rewrite adds to each cookie.
 const maxRewriteVariables = 2
 
-// convertResponseRewrites relies on the CRD to validate the targets.
+// convertResponseRewrites converts the replacements in a response's redirect location and in the path or domain of
+// its cookies. The CRD validates each Target, which names the part to rewrite.
 func (c *ruleConverter) convertResponseRewrites() error {
 	for _, in := range c.in.ResponseRewrites {
 		rewrite := lb.ResponseRewrite{Target: lb.RewriteTarget(in.Target), From: lb.Template(in.From), To: lb.Template(in.To)}
@@ -22,6 +23,8 @@ func (c *ruleConverter) convertResponseRewrites() error {
 	return nil
 }
 
+// isRewriteTemplate reports whether a response rewrite may use template. It must be printable ASCII, with at most
+// maxRewriteVariables variables, each of which is the scheme or the host.
 func isRewriteTemplate(template lb.Template) bool {
 	parts, err := template.Parts()
 	variables := 0

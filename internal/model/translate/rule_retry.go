@@ -2,7 +2,7 @@ package translate
 
 import "fairlead.dev/fairlead/internal/model/lb"
 
-// convertRetry relies on the CRD to validate the attempts and statuses.
+// convertRetry converts the settings for repeating a failed request. The CRD validates the attempts and statuses.
 func (c *ruleConverter) convertRetry() error {
 	in := c.in.Retry
 	if in == nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 )
 
+// convertSourceRanges converts the rule's allow list of client addresses. Sorting lets package lb compare the lists
+// of two rules quickly.
 func (c *ruleConverter) convertSourceRanges() error {
 	for _, text := range c.in.SourceRanges {
 		prefix, err := netip.ParsePrefix(text)

@@ -15,6 +15,8 @@ import (
 
 const typeClusterIP = "ClusterIP"
 
+// serviceBackend describes the backend of classes with spec.service, which implements each LoadBalancer as a
+// Kubernetes Service in the hub instead of using Fairlead's proxies.
 func serviceBackend() Backend {
 	return Backend{
 		Type:          BackendService,

@@ -72,6 +72,8 @@ func disjoint(ps []netip.Prefix) []netip.Prefix {
 	return out
 }
 
+// validateSourceRanges rejects a LoadBalancer whose allow list of clients cannot be parsed. It also warns if the
+// list has no range for one of the LoadBalancer's IP families, because that blocks all clients of the family.
 func (f *validator) validateSourceRanges(l *clusterv1.LoadBalancer) {
 	s, err := parseSources(l.Spec.SourceRanges)
 	if err != nil {

@@ -87,7 +87,8 @@ func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
 	b.setNodeIPs(local.NodeIPs)
 }
 
-// setAddress updates an Address, or removes it if o is nil.
+// setAddress records the IP address of an Address object, or forgets it if o is nil. Load balancer addresses are
+// forbidden as targets, so the namespaces with a target at that address are checked again.
 func (rules *targetRules) setAddress(name string, o *v1alpha1.Address, hostAddrs []netip.Addr) {
 	count := func(a netip.Addr, n int) {
 		rules.allocated[a] += n
@@ -111,7 +112,9 @@ func (rules *targetRules) setAddress(name string, o *v1alpha1.Address, hostAddrs
 	}
 }
 
-// updateOtherRanges must be called when the address ranges or the pool of a class have changed.
+// updateOtherRanges collects the address ranges of the classes that other proxy pools serve. This proxy may not
+// receive their Addresses, so it needs the ranges to refuse those load balancers as targets. Call it when the
+// address ranges or the pool of a class have changed.
 func (b *Builder) updateOtherRanges() {
 	var ranges []ipam.Range
 	for _, name := range slices.Sorted(maps.Keys(b.classes)) {
@@ -137,7 +140,9 @@ func (rules *targetRules) isLoadBalancerAddress(a netip.Addr) bool {
 	return rules.allocated[a] > 0 || slices.ContainsFunc(rules.otherRanges, func(r ipam.Range) bool { return r.Contains(a) })
 }
 
-// updateClaims indexes the targets in n.snapshot and marks the namespaces that this affects.
+// updateClaims records which target addresses n.snapshot uses, and since when. If two Tenants list the same address,
+// the earlier claim excludes the later one, unless sharing is allowed. The namespaces that a changed claim affects
+// are marked to be checked again.
 func (rules *targetRules) updateClaims(n *namespace) {
 	next := make(map[netip.Addr]targetClaim, len(n.claims))
 	for _, group := range cmp.Or(n.snapshot, &lb.Snapshot{}).Groups {
@@ -263,7 +268,8 @@ type groupUse struct {
 	wireGuard bool
 }
 
-// narrowedID returns the ID of the group without its forbidden targets.
+// narrowedID returns the ID of the group without its forbidden targets. The forbidden targets depend on how the
+// group is used, so each kind of use gets its own ID.
 func (u groupUse) narrowedID() lb.GroupID {
 	id := fmt.Sprintf("%s|%s|%t", u.group, u.class, u.allowHost)
 	if u.kubelet {
@@ -281,7 +287,9 @@ func (u groupUse) narrowedID() lb.GroupID {
 	return lb.GroupID(id)
 }
 
-// checkGroup returns g itself, or a copy that lacks the forbidden targets.
+// checkGroup decides which targets of g this proxy may connect to. Tenants choose their target addresses, and could
+// otherwise reach another tenant's Nodes, a load balancer, the proxy's host or the hub's control plane. The result
+// has g itself, or a copy without the forbidden targets and a message for each of them.
 func (b *Builder) checkGroup(n *namespace, g *lb.Group, use groupUse) checkedGroup {
 	out, ranges := checkedGroup{group: g}, classAllowlist(b.classes[use.class], n.name)
 	isHubNode := b.hubNodeFinder()
@@ -356,7 +364,9 @@ func withAllTargets(p *lb.Pool) *lb.Pool {
 	return &all
 }
 
-// permitted returns n.snapshot without the targets that this proxy must not connect to.
+// permitted returns n.snapshot without the targets that this proxy must not connect to. It applies checkGroup to the
+// pools of every frontend and Route, and reports removed targets as Problems. It also switches a frontend to NAT if
+// direct forwarding would expose a port of the host or go through a tunnel.
 func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	delete(b.public.hubUsers, n.name)
 	s, old := n.snapshot, cmp.Or(n.served, &lb.Snapshot{})

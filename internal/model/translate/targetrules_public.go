@@ -24,7 +24,9 @@ func newPublicSockets() publicSockets {
 	return publicSockets{byAddress: map[string][]lb.Socket{}, counts: map[lb.Socket]int{}, hubUsers: map[string]*namespace{}}
 }
 
-// publicSocketsOf accepts nil.
+// publicSocketsOf returns the other ways to reach the load balancer of Address a, which may be nil: its public IP
+// addresses, alone and with each port, and the node ports of its external load balancer, which have no address.
+// Targets must not use them, because the traffic would enter a load balancer again.
 func publicSocketsOf(a *v1alpha1.Address) (sockets []lb.Socket) {
 	if a == nil {
 		return nil
@@ -51,7 +53,8 @@ func publicSocketsOf(a *v1alpha1.Address) (sockets []lb.Socket) {
 	return sockets
 }
 
-// setPublicSockets updates an Address, or removes it if a is nil.
+// setPublicSockets records the public IP addresses and node ports of an Address, or forgets them if a is nil. They
+// are forbidden as targets, so the namespaces that could be affected are checked again.
 func (b *Builder) setPublicSockets(name string, a *v1alpha1.Address) {
 	old, next := b.public.byAddress[name], publicSocketsOf(a)
 	if slices.Equal(old, next) {

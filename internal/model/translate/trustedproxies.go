@@ -27,7 +27,8 @@ func setsTrustedProxies(class *v1alpha1.LoadBalancerClass) bool {
 	return len(in.TrustedProxies) > 0 || in.AcceptProxyProtocol || in.ClientAddressHeader != ""
 }
 
-// trustedProxies returns nil if the class, which may be nil, trusts no proxy.
+// trustedProxies parses the class's list of upstream proxies, such as a CDN, that may state a client's IP address in
+// an HTTP header or with the PROXY protocol. It returns nil if the class, which may be nil, trusts no proxy.
 func trustedProxies(class *v1alpha1.LoadBalancerClass) (*lb.TrustedProxies, error) {
 	if !setsTrustedProxies(class) {
 		return nil, nil

@@ -29,7 +29,8 @@ func isTargetAlias(block netip.Prefix, a netip.Addr) bool {
 	return tunneladdr.LaneOf(a) == 0 && index >= tunneladdr.FirstTargetIndex && index <= tunneladdr.LastTargetIndex
 }
 
-// updateAliasRanges must be called when the status of a class has changed.
+// updateAliasRanges collects the ranges of tunnel aliases from the status of all classes. Only the owner of an alias
+// may use it as a target, so a change makes all namespaces stale. Call it when the status of a class has changed.
 func (b *Builder) updateAliasRanges() {
 	var cidrs []string
 	for _, class := range b.classes {

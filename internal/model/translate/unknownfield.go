@@ -15,7 +15,8 @@ const AnnotationUnknownField = "fairlead.dev/unknown-field"
 
 func unknownField(o metav1.Object) string { return o.GetAnnotations()[AnnotationUnknownField] }
 
-// rejectUnknownField returns nil if o has no unknown field.
+// rejectUnknownField returns a Problem if the spec of o has a field that this version of the proxy does not know, or
+// else nil. This can happen during an upgrade. Ignoring the field would be unsafe, because it could restrict access.
 func rejectUnknownField(object lb.ObjectRef, o metav1.Object) []lb.Problem {
 	field := unknownField(o)
 	if field == "" {

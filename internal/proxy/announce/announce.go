@@ -26,6 +26,9 @@
 //	statusPublisher    the latest Status and its metrics
 //
 // This package neither reads the hub nor knows the proxy's main loop. Its subpackage controller does.
+//
+// Start reading at Coordinator.tick, and then decide.go. In this package, a route is an address together with
+// the way in which it is announced. It is unrelated to the Route objects in the hub.
 package announce
 
 import (

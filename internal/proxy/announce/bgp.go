@@ -105,6 +105,8 @@ func (b *bgpSessions) hasSessionFor(f family) bool {
 	})
 }
 
+// planBGP computes this host's BGP settings from the ProxyPool and the host's links. It returns the zero plan
+// if the pool has no routers for this proxy.
 func planBGP(proxyName string, config *Config, links []link) bgpPlan {
 	spec := config.Pool.BGP
 	if spec == nil || len(spec.Peers) == 0 {
@@ -127,7 +129,9 @@ func planBGP(proxyName string, config *Config, links []link) bgpPlan {
 	return plan
 }
 
-// shareSessionsWith lets a family without a session of its own use the sessions on the interface.
+// shareSessionsWith handles an IP family that has no router of its own, such as IPv6 if all routers have IPv4
+// addresses. The sessions on the plan's interface then carry that family too, with the host's address on that
+// interface as the next hop.
 func (p *bgpPlan) shareSessionsWith(f family, links []link) {
 	hasSession := slices.ContainsFunc(p.peers, func(peer bgp.Peer) bool { return familyOf(peer.Address) == f })
 	own := firstLinkOn(links, f, p.interfaceName)
@@ -146,6 +150,8 @@ func (p *bgpPlan) shareSessionsWith(f family, links []link) {
 	}
 }
 
+// bgpInterface returns the value of bgpPlan.interfaceName: the interface toward the first directly connected
+// router, or else the ProxyPool's first interface, or "".
 func bgpInterface(pool v1alpha1.ProxyPoolSpec, links []link) string {
 	for _, router := range pool.BGP.Peers {
 		address, _ := netip.ParseAddr(router.Address) // No link contains an invalid address.
@@ -159,7 +165,8 @@ func bgpInterface(pool v1alpha1.ProxyPoolSpec, links []link) string {
 	return ""
 }
 
-// usableRouters omits the routers whose address is invalid or whose password is missing.
+// usableRouters converts the ProxyPool's routers to BGP peers, and omits those whose address is invalid or
+// whose password is missing. A session uses either BFD or graceful restart.
 func usableRouters(routers []v1alpha1.BGPPeer, passwords map[string][]byte) []bgp.Peer {
 	var peers []bgp.Peer
 	for _, router := range routers {

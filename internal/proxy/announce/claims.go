@@ -69,8 +69,9 @@ func (set *subnetSet) claimProblem(reaction membership.Reaction) Problem {
 	return Problem{}
 }
 
-// markContested marks the peers that report the IP or hardware address of another proxy, and records
-// the first such pair. Nothing tells which of the two is right. A fenced peer contests nothing.
+// markContested marks the peers that report the IP or hardware address of another proxy, and records the
+// first such pair in s.conflict. The proxy cannot tell which of two peers is right, so it marks both. It
+// ignores fenced peers.
 func (s *subnet) markContested(ownName string, peers []membership.Peer) {
 	s.conflict = Problem{}
 	record := func(first, second string) {

@@ -26,8 +26,9 @@ func (c *Config) relayEnabled() bool { return ptr.Deref(c.Pool.Relay, true) }
 // needsRelayTables is also true during a drain, because the tables count the traffic that still arrives.
 func (c *Config) needsRelayTables() bool { return c.relayEnabled() || c.Draining }
 
-// unmonitoredPeerAdvertises reports whether, according to the hub, a proxy advertises routes whose
-// heartbeats cannot arrive through subnet s. s may be nil.
+// unmonitoredPeerAdvertises reports whether, according to the hub, another proxy advertises BGP routes, and
+// exchanges no heartbeats with this one on subnet s. The two then cannot agree on who is fitter. s may be
+// nil.
 func (c *Config) unmonitoredPeerAdvertises(s *subnet) bool {
 	for _, p := range c.Peers {
 		monitored := s != nil && s.up && s.group.HasPeer(p.Name)

@@ -241,6 +241,8 @@ func (c *Coordinator) DrainForRestart() bool {
 	return c.restarting
 }
 
+// departureFor decides what the proxy gives up when Run ends for the given cause. A data plane in the kernel
+// keeps forwarding during a restart, so its proxy keeps the addresses unless it is decommissioned.
 func (c *Coordinator) departureFor(exit error) departure {
 	switch {
 	case exit == ExitDecommissioned:
@@ -289,7 +291,9 @@ func (c *Coordinator) close() error {
 	return nil
 }
 
-// tick does the work of one heartbeat interval, and returns the time until the next tick.
+// tick does the work of one heartbeat interval: it reads the host's links and the monitor's verdict,
+// exchanges heartbeats, probes for duplicate addresses, announces what has changed, and updates the status.
+// It returns the time until the next tick.
 func (c *Coordinator) tick() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

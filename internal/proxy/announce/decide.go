@@ -16,7 +16,8 @@ func (c *Coordinator) dropRetired() {
 	}
 }
 
-// place chooses the subnet of a route, and announces the route if that is due.
+// place chooses the subnet of a route, opens that subnet if necessary, and announces the route if this proxy
+// should. It runs when the route's frontends, the configuration or the host's links change.
 func (c *Coordinator) place(r *route) {
 	var s *subnet
 	if l := c.links.linkFor(r.Route, c.bgp.plan.interfaceName); l != nil {
@@ -74,7 +75,8 @@ func (c *Coordinator) decide(r *route) {
 	}
 }
 
-// protocolFor returns the Protocol that should announce a route now, or nil.
+// protocolFor returns the Protocol with which this proxy should announce a route now, or nil if it should
+// not. A route without frontends stays as it is until its connections have closed.
 func (c *Coordinator) protocolFor(r *route) Protocol {
 	if !c.active || c.isStoppedOn(r.subnet) {
 		return nil
@@ -134,7 +136,9 @@ func (c *Coordinator) shouldAdvertise(r *route) bool {
 // attractsTraffic reports whether routers send traffic to the peer.
 func (p Peer) attractsTraffic() bool { return p.Advertises && !p.Fenced }
 
-// handleClaim handles an ARP or NDP packet in which another host says that it has address a.
+// handleClaim handles an ARP or NDP packet in which another host says that it has address a. If a is a peer's
+// own address, the packet shows that the peer's host is up. If it is a load balancer address, the sender is
+// either a peer that announces it or a foreign host.
 func (c *Coordinator) handleClaim(s *subnet, a netip.Addr, mac string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,6 +13,7 @@ const (
 	routeLost
 )
 
+// checkDefaultRoute updates s.defaultRoute. A missing route counts as lost only if the host has had one.
 func (s *subnet) checkDefaultRoute(h host) {
 	switch {
 	case h.HasDefaultRoute(s.family()):

@@ -60,9 +60,10 @@ func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.
 	return assessment
 }
 
-// lastResorts returns the BGP routes to demote, so that the routers can choose among proxies that
-// exchange no heartbeats. Such proxies cannot relay connections either, so this applies only to
-// addresses that have no working backend on this one.
+// lastResorts returns the addresses whose BGP routes should have a lower preference. Proxies that exchange no
+// heartbeats cannot yield an address to each other, so the routers must choose between them. Such proxies
+// cannot relay connections either, so a move breaks open ones. An address is therefore demoted only if none
+// of its backends works on this proxy.
 func (f *faultTracker) lastResorts(routes *routeTable, config *Config) map[netip.Addr]bool {
 	demoted := map[netip.Addr]bool{}
 	for a, finding := range f.verdict.Addresses {
@@ -99,7 +100,8 @@ func (f *faultTracker) trackYields(routes *routeTable) {
 	f.yieldedSince = since
 }
 
-// yieldProblem describes the addresses that have no failover to this proxy.
+// yieldProblem describes the addresses that this proxy has left to its peers for at least yieldGrace because
+// of a fault. Clients are still served, but a failover to this proxy would not work.
 func (f *faultTracker) yieldProblem() Problem {
 	var addresses []netip.Addr
 	for a, since := range f.yieldedSince {

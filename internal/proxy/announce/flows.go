@@ -111,7 +111,8 @@ func (f *flowTracker) awaitsFlows(subnets []*subnet) bool {
 	return false
 }
 
-// detectLostPeers tells the data plane if a peer has stopped attracting traffic since the last tick.
+// detectLostPeers tells the data plane if a peer has stopped attracting traffic since the last tick. That
+// peer's flows may now arrive here, and the data plane has not seen them.
 func (f *flowTracker) detectLostPeers(peers []Peer, subnets []*subnet) {
 	if f.exchange == nil {
 		return
@@ -139,6 +140,7 @@ func (f *flowTracker) detectLostPeers(peers []Peer, subnets []*subnet) {
 	f.livePeers = live
 }
 
+// trackFailures records since when the exchange with each live peer has been failing.
 func (f *flowTracker) trackFailures() {
 	since := map[string]time.Time{}
 	for p := range f.livePeers { // Empty without an exchange.

@@ -68,7 +68,8 @@ func (h *heartbeatSocket) dispatch(packet []byte, subnets []*subnet, config *Con
 	return membership.ErrUnknownSender
 }
 
-// exchangeHeartbeats advances a subnet's group by one interval and acts on the result.
+// exchangeHeartbeats advances a subnet's group by one interval. It sends the group's heartbeats, probes the
+// hosts of silent peers, and announces or withdraws addresses if their owners have changed.
 func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	if !s.isUsable() {
 		return

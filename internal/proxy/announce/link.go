@@ -184,8 +184,8 @@ func (h *hostLinks) describeLayer2() string {
 	return fmt.Sprintf("this host (%s)", list)
 }
 
-// describe returns the first address of each interface in each of its subnets. An administrator may have
-// added further ones for load balancers.
+// describe returns the host's own addresses for the Proxy status: the first of each interface in each of its
+// subnets. It omits further ones, because an administrator may have added those for load balancers.
 func (h *hostLinks) describe() []v1alpha1.HostLink {
 	var links []v1alpha1.HostLink
 	for i, l := range h.all {

@@ -128,7 +128,8 @@ func DefaultGateways() []string {
 	return gateways
 }
 
-// HasDefaultRoute connects a UDP socket, which sends no packet.
+// HasDefaultRoute reports whether the host has a route to a distant address. It finds out by connecting a UDP
+// socket, which sends no packet.
 func (linuxHost) HasDefaultRoute(f family) bool {
 	conn, err := net.Dial("udp", net.JoinHostPort(distantAddress(f), "9"))
 	if err == nil {

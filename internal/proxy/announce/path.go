@@ -56,6 +56,7 @@ type tester struct {
 	group *membership.Group
 }
 
+// testersFor returns the peers that can take part in a path test of an address. A draining proxy has none.
 func (c *Coordinator) testersFor(a netip.Addr) []tester {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,6 +148,8 @@ func (t *pathTests) handleMessages(s *subnet, hasPort func(netip.AddrPort) bool)
 	})
 }
 
+// serve runs a peer's request for a path test: it connects to the port through that peer, and sends the
+// result back. If this host cannot run the test, it sends nothing, and the peer's request times out.
 func (t *pathTests) serve(peer tester, m membership.PathMessage) {
 	answered, ok := t.connectThrough(peer.link, peer.mac, m.Destination())
 

@@ -52,6 +52,7 @@ func (p *probe) allowsAnnouncement() bool { return p.state == unique || p.state 
 
 func (p *probe) foundDuplicate() bool { return p.state == taken || p.state == contested }
 
+// recordForeignHost records that the foreign host at mac has answered for the address. See probeState.
 func (p *probe) recordForeignHost(mac string) {
 	switch p.state {
 	case unverified:
@@ -166,9 +167,9 @@ func (s *subnet) isPeerAnnouncement(a netip.Addr, mac string) bool {
 	return false
 }
 
-// probeNew asks whether another host has a new address. It repeats the question for
-// duplicates only when maintenance is due, until the other host is gone. It calls onUnique for each
-// route whose probes went unanswered, and onUnique must call markUnique.
+// probeNew sends ARP or NDP requests for the addresses that are not known to be unique, to learn whether
+// another host has them. It probes a known duplicate only when maintenance is due, until the other host is
+// gone. It calls onUnique for each route whose probes went unanswered, and onUnique must call markUnique.
 func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route)) {
 	budget := probesPerTick
 	for r := range d.probing {
@@ -230,7 +231,8 @@ func (d *duplicateDetector) markUnique(r *route) {
 	delete(d.probing, r)
 }
 
-// describeForeign adds the foreign addresses to a status.
+// describeForeign adds the foreign addresses to a status: those that this host has never served, and for
+// which another host answered first.
 func (d *duplicateDetector) describeForeign(status *Status) {
 	status.Foreign = sets.New[netip.Addr]()
 	var list []string

@@ -60,6 +60,8 @@ func notAnnounced(a netip.Addr, cause string) Problem {
 	return problemf(clusterv1.ReasonNotAnnounced, "cannot announce %s because %s", a, cause)
 }
 
+// bgpProblems describes a route that none of this proxy's BGP sessions can carry. The tenant is told only if
+// the peers probably cannot advertise it either.
 func (d routeDiagnosis) bgpProblems(r *route) routeProblems {
 	var problems routeProblems
 	if d.bgpFamilies[familyOf(r.Address)] {
@@ -83,6 +85,8 @@ func (d routeDiagnosis) bgpProblems(r *route) routeProblems {
 	return problems
 }
 
+// layer2Problems describes a route for which another host answers, or that neither this proxy nor a peer has
+// a usable interface for.
 func (d routeDiagnosis) layer2Problems(r *route) routeProblems {
 	if r.probe.foundDuplicate() {
 		return routeProblems{

@@ -81,6 +81,7 @@ func (t *routeTable) countFrontends(changes []lb.FrontendChange) []*route {
 
 func isAnnounced(f *lb.Frontend) bool { return f != nil && f.Announce != "" }
 
+// addFrontend counts a frontend toward its route, creates the route if necessary, and returns it.
 func (t *routeTable) addFrontend(f *lb.Frontend) *route {
 	r := t.ensureRoute(f)
 	r.frontends++
@@ -98,6 +99,8 @@ func (t *routeTable) addFrontend(f *lb.Frontend) *route {
 	return r
 }
 
+// removeFrontend undoes addFrontend. A route that loses its last frontend is retired, and remains until its
+// connections have closed.
 func (t *routeTable) removeFrontend(f *lb.Frontend) *route {
 	r := t.ensureRoute(f)
 	r.frontends--
@@ -200,6 +203,8 @@ func (t *routeTable) announce(r *route, protocol Protocol) {
 	t.metrics.announced.WithLabelValues(r.Address.String(), string(r.Mode)).Set(1)
 }
 
+// withdraw stops announcing a route, if this proxy announces it. The route counts as withdrawn even after an
+// error.
 func (t *routeTable) withdraw(r *route) {
 	if r.protocol == nil {
 		return

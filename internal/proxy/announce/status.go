@@ -71,6 +71,8 @@ func (p *statusPublisher) publish(status *Status) {
 	wake.Signal(p.changed)
 }
 
+// computeStatus collects the state of all parts into a new Status. That has room for one problem, so the
+// problems are tried in order of severity.
 func (c *Coordinator) computeStatus() *Status {
 	sessions := c.bgp.describe(c.config.Pool.BGP)
 	unreachable, routeProblem := c.diagnosis(sessions).describeRoutes(c.routes.all)

@@ -100,7 +100,9 @@ func (p Peer) addressesOn(prefix netip.Prefix) (address netip.Addr, mac string, 
 	return netip.Addr{}, "", false
 }
 
-// syncRing implements membership.Options.Relay.
+// syncRing implements membership.Options.Relay. It updates the subnet's relay table so that it passes packets
+// to others, and reports whether this host now relays. With relaying disabled, a draining proxy still has a
+// table, which only counts the traffic that arrives.
 func (s *subnet) syncRing(others []membership.Peer, config *Config, how departure) (relaying bool) {
 	if !config.needsRelayTables() || how == leavingPool {
 		s.ringErr = nil
@@ -167,7 +169,8 @@ func (c *Coordinator) openResponder(s *subnet) {
 	s.responder, s.responderErr = c.host.OpenResponder(s.link, claimed)
 }
 
-// joinGroup starts the subnet's membership afresh.
+// joinGroup gives a subnet a new membership.Group. Like a starting proxy, this one must then contact its
+// peers before it announces there.
 func (c *Coordinator) joinGroup(s *subnet) {
 	s.checkDefaultRoute(c.host)
 	s.group = membership.NewGroup(membership.Options{

@@ -1,5 +1,8 @@
-// Package apiproxy forwards a node's connections directly to the cluster's API servers, so that the
-// kubelet does not depend on the API load balancer. It needs no hub.
+// Package apiproxy forwards a node's connections directly to the cluster's API servers, so that the kubelet
+// does not depend on the API load balancer. It needs no hub. It finds the API servers in EndpointSlices, and
+// uses the load balancer only as a fallback while none of them is known or healthy.
+//
+// Start reading at Run.
 package apiproxy
 
 import (
@@ -80,7 +83,9 @@ func (s servers) usable(h lb.Health) bool {
 	return slices.ContainsFunc(s.Addresses, func(a netip.Addr) bool { return h.Status(s.check(), a) != lb.Unhealthy })
 }
 
-// Run serves until ctx ends. It returns an error if it cannot listen.
+// Run serves until ctx ends. Whenever the API servers, the fallback's addresses or their health change, it
+// chooses between the API servers and the fallback, and updates the data plane. It returns an error if it
+// cannot listen, or if the data plane fails.
 func Run(ctx context.Context, o Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -153,6 +158,7 @@ func (o *Options) save(s servers) {
 // name identifies the only tenant, pool and group of the configuration.
 const name = "api"
 
+// config returns a data plane configuration with a single TCP port that forwards to s.
 func config(listen netip.AddrPort, s servers, statuses lb.Health) *lb.Config {
 	group := &lb.Group{ID: name}
 	for _, a := range s.Addresses {
@@ -180,6 +186,8 @@ func send(ctx context.Context, to chan<- servers, s servers) {
 	}
 }
 
+// resolve looks up the addresses of the fallback and sends them. After a failed lookup, it sends nothing, so
+// Run keeps the previous ones.
 func (o *Options) resolve(ctx context.Context, to chan<- servers) {
 	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", o.FallbackHost)
 	if err != nil {
@@ -193,7 +201,8 @@ func (o *Options) resolve(ctx context.Context, to chan<- servers) {
 	send(ctx, to, s)
 }
 
-// client returns a client that connects through this proxy.
+// client returns a client that connects through this proxy instead of the load balancer. It still verifies
+// the server's certificate against the name in the kubeconfig.
 func (o *Options) client() (*discoveryclient.DiscoveryV1Client, error) {
 	cfg, err := o.Config()
 	if err != nil {

@@ -1,5 +1,8 @@
-// Package certificates supplies a proxy's TLS certificates. They are kept apart from the checkpoint,
-// in a directory that should be on tmpfs, so that private keys never reach a disk.
+// Package certificates supplies a proxy's HTTP data plane with TLS certificates and password files from the
+// hub. It caches them, so that the proxy can restart while the hub is unreachable. The cache is separate from
+// the checkpoint, in a directory that should be on tmpfs, so that private keys never reach a disk.
+//
+// Start reading at Source.Run.
 package certificates
 
 import (
@@ -120,6 +123,9 @@ func (s *Source) Run(ctx context.Context, hubTrusted func() bool) {
 	}
 }
 
+// list returns the certificates and password files in the hub. For a namespace that has not been listed yet,
+// it returns those that the proxy already has. listed is false until the proxy knows which namespaces to
+// read, and has listed the hub's default certificate.
 func (s *Source) list() (pairs []pair, listed bool) {
 	tenants, unlisted, listedTenants := s.tenants.List()
 	defaults, listedDefaults := s.defaults.List()
@@ -157,7 +163,8 @@ func (s *Source) update(pairs []pair, trusted bool) bool {
 }
 
 // updateCertificates makes pairs the current certificates, and reports whether they changed. An invalid pair
-// keeps its previous version.
+// keeps its previous version. Unless trusted is true, it removes no certificate, and replaces one only with a
+// more recently issued one.
 func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 	next := map[lb.CertificateID]*layer7.Certificate{}
 	if !trusted {
@@ -204,6 +211,7 @@ func (s *Source) currentPairs() []pair {
 	return pairs
 }
 
+// save writes the current certificates and password files to the cache, if there is one.
 func (s *Source) save() {
 	if s.o.Dir == "" {
 		return

@@ -7,7 +7,8 @@ import (
 )
 
 // updatePasswords makes the password files in pairs the current ones, and reports whether they changed.
-// A hub that is not trusted can only add files, because it may have revoked passwords.
+// Unless trusted is true, it only adds files, because a restored hub may have passwords that were revoked
+// since.
 func (s *Source) updatePasswords(pairs []pair, trusted bool) bool {
 	next := map[lb.CertificateID]*lb.Passwords{}
 	if !trusted {

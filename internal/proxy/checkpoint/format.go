@@ -122,6 +122,7 @@ func parse(b []byte) (*Checkpoint, error) {
 	return g, nil
 }
 
+// replay applies one record to g. It ignores a record of an unknown kind.
 func (g *Checkpoint) replay(r record) error {
 	switch resource, known := watch.ParseResource(r.Kind); {
 	case r.Kind == commitKind:

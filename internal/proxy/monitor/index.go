@@ -105,6 +105,8 @@ type targetCount struct {
 
 func (p *pool) checkedGroup() checkedGroup { return checkedGroup{group: p.group, check: p.Check} }
 
+// countTargets counts the pool's targets that are neither draining nor unhealthy, and finds a ready Pod that
+// fails its health check.
 func (p *pool) countTargets(statuses lb.HealthStatuses) targetCount {
 	count := targetCount{statuses: statuses}
 	for i := range p.group.Targets {
@@ -144,7 +146,8 @@ func (p *pool) hasUncheckedPort() bool {
 
 func (p *pool) isTunneled() bool { return p.example.TunneledAddress.IsValid() }
 
-// isMovable reports whether the verdict decides which proxies get the traffic of a frontend.
+// isMovable reports whether a frontend's traffic can move to another proxy if this one has a fault. That is
+// so if its address is announced, or is behind an external load balancer.
 func isMovable(f *lb.Frontend) bool { return f.Announce != "" || len(f.External) > 0 }
 
 // indexTenants returns an index for each tenant. It reuses the previous ones that are still accurate.
@@ -175,7 +178,8 @@ func (x *index) isCountedFrom(health lb.Health) bool {
 	return true
 }
 
-// withCounts returns a copy with current counts. It reuses the previous ones that are still accurate.
+// withCounts returns a copy of x whose target counts match health. It reuses the previous counts of the
+// groups whose health has not changed.
 func (x *index) withCounts(health lb.Health, previous map[checkedGroup]targetCount) *index {
 	counted := *x
 	counted.counts = make(map[checkedGroup]targetCount, len(previous))
@@ -237,6 +241,7 @@ func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 	}
 }
 
+// removeUser removes a tenant's ports and addresses from the Monitor's lookup tables.
 func (m *Monitor) removeUser(t *tenant) {
 	for socket, p := range t.ports {
 		if m.ports[socket] == p {
@@ -265,7 +270,8 @@ func (x *index) isBuiltFrom(config *lb.Config) bool {
 	return true
 }
 
-// newIndex returns an index without counts.
+// newIndex indexes the ports and Routes of one tenant. previous holds the pools of its last index, which keep
+// the time at which they were added. The caller must add the target counts with withCounts.
 func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *index {
 	own := config.Tenants[id]
 	x := &index{
@@ -299,6 +305,8 @@ func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *
 	return x
 }
 
+// addFrontend indexes a layer 4 frontend: its pools, its port if that is TCP, and its backend if the address
+// is movable.
 func (x *index) addFrontend(f *lb.Frontend) {
 	b := backend{port: f.ID.Socket(), forwarding: f.Forwarding}
 	var pools []*pool
@@ -328,7 +336,8 @@ func (x *index) addFrontend(f *lb.Frontend) {
 	}
 }
 
-// addBackends adds to the address of f. The tenant uses that address even if the list is empty.
+// addBackends records backends behind the address of f. The tenant counts as a user of that address even if
+// the list is empty.
 func (x *index) addBackends(f *lb.Frontend, backends ...backend) {
 	x.backends[f.ID.Address] = append(x.backends[f.ID.Address], backends...)
 	if len(f.External) > 0 {
@@ -336,6 +345,7 @@ func (x *index) addBackends(f *lb.Frontend, backends ...backend) {
 	}
 }
 
+// addRoute indexes the pools of a Route, and records each as a backend behind the addresses of frontends.
 func (x *index) addRoute(r *lb.Route, frontends []*lb.Frontend) {
 	var backends []backend
 	for id := range r.Backends {
@@ -352,7 +362,8 @@ func (x *index) addRoute(r *lb.Route, frontends []*lb.Frontend) {
 
 func (x *index) hasUsableTarget(p *pool) bool { return x.counts[p.checkedGroup()].usable > 0 }
 
-// ensurePool returns a pool that the named object uses, or nil if it has no serving target.
+// ensurePool returns the pool with the given ID, and adds it to the index if necessary. kind and name
+// identify an object that uses it, for messages. It returns nil if the pool has no serving target.
 func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 	if p := x.pools[id]; p != nil {
 		return p

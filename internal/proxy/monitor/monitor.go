@@ -250,6 +250,8 @@ func (m *Monitor) hasMovableAddresses() bool {
 	return len(m.users) > 0
 }
 
+// readPathFaults asks the data plane which pools lose connections on this host, for example to its firewall.
+// A fault counts only after two reads in a row, because a single one may show a handshake in progress.
 func (m *Monitor) readPathFaults() {
 	if m.options.Layer4.Paths == nil {
 		return
@@ -312,6 +314,7 @@ func (m *Monitor) Assess() (_ verdict.Verdict, addressesChanged bool) {
 	return v, addressesChanged
 }
 
+// updateImpaired recomputes the result of ImpairedAddresses, and calls m.onImpaired if it has changed.
 func (m *Monitor) updateImpaired() {
 	impaired := verdict.ToStatus(m.findings, func(a netip.Addr) bool {
 		return slices.ContainsFunc(m.users[a], func(t *tenant) bool { return t.external[a] })
@@ -350,8 +353,10 @@ func (all findings) addDecisive(a netip.Addr, f verdict.Finding) {
 	all.add(a, f)
 }
 
-// addPortFault adds the fault of a port that belongs to owner. A tenant can provoke the fault of its own port,
-// so on a shared address, only the hub's ports count.
+// addPortFault adds the fault of a port that belongs to owner. A tenant can provoke the fault of its own
+// port, which must not move an address that others use. The fault therefore counts only if the address has no
+// other user, if other tenants' Routes are served through the owner's LoadBalancer, or if it is a fault of
+// the host.
 func (all findings) addPortFault(owner lb.TenantID, a netip.Addr, f verdict.Finding) {
 	users := all.users[a]
 	isOnlyUser := len(users) == 1 && users[0].sources[owner] != nil
@@ -361,6 +366,9 @@ func (all findings) addPortFault(owner lb.TenantID, a netip.Addr, f verdict.Find
 	}
 }
 
+// assessAddresses returns the faults and unchecked backends of each movable address. It combines the results
+// of the tenants' backends, the tunnels, the rejected ports and the path tests of HTTP ports. On a shared
+// address, the backends of one tenant count as at most one fault, unless the host is the cause.
 func (m *Monitor) assessAddresses() map[netip.Addr]verdict.Finding {
 	all := findings{Monitor: m, byAddress: map[netip.Addr]verdict.Finding{}}
 	for _, t := range m.tenants {
@@ -401,7 +409,8 @@ func (m *Monitor) assessAddresses() map[netip.Addr]verdict.Finding {
 
 func (m *Monitor) isShared(a netip.Addr) bool { return len(m.users[a]) > 1 }
 
-// asOneVote reduces a tenant's finding to a single fault if at least half of its backends fail.
+// asOneVote limits a tenant's influence on a shared address. Its finding counts as a single fault if at least
+// half of its backends fail, and otherwise as at most one unchecked backend.
 func asOneVote(f verdict.Finding, backends int) verdict.Finding {
 	if 2*f.Faults < backends {
 		return unchecked(min(f.Unchecked, 1))
@@ -411,6 +420,7 @@ func asOneVote(f verdict.Finding, backends int) verdict.Finding {
 	return f
 }
 
+// assessTenant adds up the findings of a tenant's backends for each address. It omits addresses without any.
 func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]verdict.Finding {
 	findings := map[netip.Addr]verdict.Finding{}
 	for a, backends := range t.backends {
@@ -440,7 +450,12 @@ func (m *Monitor) assessBackend(t *tenant, b backend) verdict.Finding {
 	return f
 }
 
-// assessPool also schedules the test that a pool needs once its health checks pass again.
+// assessPool returns the first fault that keeps this proxy from serving a pool: a tunnel that is down, no
+// usable target, a failed test connection, or a forwarding fault in the data plane. Without a fault, the pool
+// counts as unchecked until it has all health check results and any required test has finished.
+//
+// A pool that had no usable target may need such a test, which assessPool schedules once its health checks
+// pass again.
 func (m *Monitor) assessPool(t *tenant, id lb.PoolID, b backend) verdict.Finding {
 	p := t.pools[id]
 	if p.isTunneled() && m.tunnels.isDown(t.id) {

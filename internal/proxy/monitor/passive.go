@@ -56,6 +56,8 @@ type trend struct {
 
 func (v trend) allFail() bool { return v.recent.failsAtLeast(100) }
 
+// warning returns the ConnectionsFailing warning, if the trend is failing. connections is a phrase such as
+// "the connections to port 80".
 func (v trend) warning(connections string) failure {
 	if !v.failing {
 		return failure{}
@@ -82,7 +84,8 @@ type history struct {
 	window [windowSamples]counts
 }
 
-// evaluate returns the history after the next reading of the running totals.
+// evaluate adds one sample to h: the connections since the last reading of the running totals. It starts a
+// warning if a sustained share of warnPercent fails, and ends it below clearPercent.
 func evaluate(h history, totals dataplane.Outcomes) history {
 	if totals.Completed < h.totals.Completed || totals.Failed < h.totals.Failed {
 		h.totals = dataplane.Outcomes{} // The counters have restarted.
@@ -113,6 +116,8 @@ func isSteady(window []counts) bool {
 	return true
 }
 
+// isSustained reports whether the failures in window are more than a brief burst: they span at least minSpan
+// samples, and every part of the window that has connections also has clearPercent of failures.
 func isSustained(window []counts) bool {
 	for part := range slices.Chunk(window, partSamples) {
 		if c := sum(part); c.completed > 0 && !c.failsAtLeast(clearPercent) {
@@ -190,6 +195,8 @@ type traffic struct {
 	failing map[lb.TenantID]int
 }
 
+// readTraffic samples the outcomes of clients' connections, and replaces m.traffic. If all connections to a
+// pool have just begun to fail, it schedules a test of that pool.
 func (m *Monitor) readTraffic(c counters) {
 	next := traffic{ports: map[lb.Socket]trend{}, pools: map[dataplane.PoolRef]trend{}, failing: map[lb.TenantID]int{}}
 	var err error

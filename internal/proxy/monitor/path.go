@@ -51,6 +51,8 @@ const (
 	pathInconclusive pathOutcome = "inconclusive"
 )
 
+// outcome classifies a test. It blames this proxy only if no handshake succeeded through it, and all did
+// through the peer.
 func (r PathResult) outcome() pathOutcome {
 	switch {
 	case r.Own == 0 && r.Peer == PathAttempts:
@@ -100,6 +102,7 @@ type streaks struct {
 	disputed int
 }
 
+// status summarizes the tests so far.
 func (s *pathState) status() pathStatus {
 	switch {
 	case s.streaks.failedHere >= failedPathTests:
@@ -115,11 +118,15 @@ func (s *pathState) status() pathStatus {
 
 func (s *pathState) isFault() bool { return s.status() == pathFaulty }
 
-// isSettled reports whether the tests end unless clients fail. A stand-in needs no failing clients of its own.
+// isSettled reports whether the port needs no further test unless its clients' connections fail. A stand-in
+// is tested once even if its own clients have no failures.
 func (s *pathState) isSettled() bool {
 	return s.status() == pathWorks || s.status() == pathUntested && !s.isStandIn
 }
 
+// record updates the failure counts with a test's outcome, and schedules the next test. A pass resets the
+// counts. So does an inconclusive test, except that an established fault lasts for pathMemory after its last
+// failure.
 func (s *pathState) record(outcome pathOutcome, now time.Time) {
 	switch {
 	case outcome == pathFailedHere:
@@ -211,7 +218,8 @@ func (m *Monitor) isDropped(p *port) bool {
 	return dataplane.ForwardDropped.Affects(p.Forwarding) && slices.ContainsFunc(p.pools, dropped)
 }
 
-// isUnconfirmed reports whether a fault may only show that the host's firewall blocks one client.
+// isUnconfirmed reports whether a fault must wait for a path test before it counts. Dropped connections may
+// only mean that the host's firewall blocks one client, which is no reason to move the address.
 func (m *Monitor) isUnconfirmed(ref dataplane.PoolRef, f dataplane.PathFault) bool {
 	t := m.tenants[ref.Tenant]
 	if f != dataplane.ForwardDropped || m.peers == nil || t == nil {
@@ -230,7 +238,8 @@ func (m *Monitor) setDropsConfirmed(p *port, confirmed bool) {
 	}
 }
 
-// confirmQueuedDrops applies a failed test to those ports of a tenant that still wait for their first one.
+// confirmQueuedDrops is called when a path test confirms that the host's firewall drops a port's connections.
+// It assumes the same for the tenant's other ports with drops that still wait for their first test.
 // Otherwise, MaxPathTests would slow down the failover of many addresses.
 func (m *Monitor) confirmQueuedDrops(id lb.TenantID) {
 	for _, s := range m.paths {
@@ -275,12 +284,15 @@ func (m *Monitor) RestoreFailedPaths(ports []lb.FrontendID) {
 	}
 }
 
+// shouldWork reports whether a port is expected to accept connections: it serves HTTP, or has a pool with a
+// usable target that is not new.
 func (m *Monitor) shouldWork(p *port) bool {
 	isReady := func(pool *pool) bool { return !pool.isNew() && m.tenants[p.tenant].hasUsableTarget(pool) }
 	return p.isHTTP || slices.ContainsFunc(p.pools, isReady)
 }
 
-// suspectPorts returns the ports that need a path test.
+// suspectPorts returns the ports that need a path test, because their clients' connections fail or have
+// suddenly stopped, or because the host's firewall drops them.
 func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 	suspects := map[lb.Socket]*port{}
 	for socket, v := range m.traffic.ports {
@@ -308,6 +320,9 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 	return suspects
 }
 
+// startPathTests starts the path tests that are due, in the background. It begins to track the suspect ports,
+// and forgets those that were removed or work again. At most MaxPathTests run at once, and tenants take
+// turns.
 func (m *Monitor) startPathTests(ctx context.Context) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -356,6 +371,11 @@ func (m *Monitor) invalidate(socket lb.Socket) {
 	}
 }
 
+// testPath runs one path test of a port, and records the result in s. If the port's source ranges exclude all
+// peers, it uses the results of other ports instead; see standin.go.
+//
+// isDropped is true if the data plane has seen the host's firewall drop the port's connections. The test then
+// confirms or refutes those drops, and a failure does not also count against the port.
 func (m *Monitor) testPath(ctx context.Context, s *pathState, isDropped bool) {
 	p := s.port
 	socket := p.ID.Socket()
@@ -420,7 +440,9 @@ func (m *Monitor) hasOtherExplanation(s *pathState, outcome pathOutcome) bool {
 	return m.mayBeOverloaded(s) || outcome == pathFailed && isIdle
 }
 
-// mayBeOverloaded reports whether a flood can explain a failed test. The flood would follow the address.
+// mayBeOverloaded reports whether a flood can explain a failed test: the port still completes clients'
+// connections, or its tenant has reached a connection limit. Moving the address would not help, because the
+// flood would follow it.
 func (m *Monitor) mayBeOverloaded(s *pathState) bool {
 	// An overloaded host that serves clients also answers a test now and then. Otherwise, the clients are forged.
 	servesClients := m.traffic.ports[s.port.ID.Socket()].recent.completed > 0 && s.streaks.disputed <= disputedPathTests

@@ -95,7 +95,9 @@ func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 	return m.diagnosis.problems(m.options.Name, slowed)
 }
 
-// startRound copies the evidence to m.diagnosis, and returns its configuration.
+// startRound copies the evidence to m.diagnosis, so that the rest of Diagnose can read it without a lock. It
+// also adds and removes the state of pools to match the configuration, which it returns. That is nil before
+// the first Update.
 func (m *Monitor) startRound() *lb.Config {
 	d := &m.diagnosis
 	d.round++
@@ -137,6 +139,8 @@ func (m *Monitor) startRound() *lb.Config {
 	return config
 }
 
+// checkHealth records a failure for each pool without a usable target. It clears the failure of any other
+// pool whose health check is the only evidence; surveyTargets decides for the rest.
 func (d *diagnosis) checkHealth(now time.Time) {
 	for ref, s := range d.pools {
 		s.trackFailingPod(now, d.indexes[ref.Tenant].counts[s.checkedGroup()].failingPod)
@@ -152,6 +156,8 @@ func (d *diagnosis) checkHealth(now time.Time) {
 	}
 }
 
+// checkEjections records the targets that the HTTP data plane has stopped using because their requests
+// failed.
 func (m *Monitor) checkEjections(now time.Time) {
 	reporter := m.options.HTTP.Ejections
 	if reporter == nil {
@@ -163,6 +169,8 @@ func (m *Monitor) checkEjections(now time.Time) {
 	}
 }
 
+// problems turns the evidence of this round into at most one problem for each LoadBalancer and Route. proxy
+// is the name with which the messages start.
 func (d *diagnosis) problems(proxy string, slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 	out := Problems{}
 	for id, x := range d.indexes {
@@ -215,7 +223,8 @@ func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed m
 	}
 }
 
-// routeFailure describes the first backend that fails. That is only a warning while another one works.
+// routeFailure returns the most important problem of a Route: a connection limit, then the first backend that
+// has failed for failureGrace, then a warning. A failed backend is only a warning while another one works.
 func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	var found, limit, warning failure
 	if d.routeShortages[lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(tenant), Name: r.Name}] {
@@ -237,6 +246,8 @@ func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	return cmp.Or(limit, found, warning)
 }
 
+// frontendWarning returns a warning if many connections to a port or its targets fail, or if one of its Pods
+// does not answer.
 func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
 	for _, socket := range f.Sockets() {
 		if v := d.traffic.ports[socket]; v.failing && v.tenant == tenant {
@@ -320,6 +331,8 @@ func (d *diagnosis) frontendFailure(tenant lb.TenantID, f *lb.Frontend) failure 
 	return last
 }
 
+// kernelFailure converts a forwarding fault of the data plane to a failure, if it affects the frontend's kind
+// of forwarding.
 func kernelFailure(fault dataplane.PathFault, f *lb.Frontend) failure {
 	switch {
 	case !fault.Affects(f.Forwarding):
@@ -333,6 +346,7 @@ func kernelFailure(fault dataplane.PathFault, f *lb.Frontend) failure {
 	return failure{}
 }
 
+// lastingFailure returns a pool's failure once it has lasted for failureGrace.
 func (d *diagnosis) lastingFailure(ref dataplane.PoolRef) failure {
 	if s := d.pools[ref]; s != nil && s.last.Sub(s.first) >= failureGrace {
 		return s.failure
@@ -340,6 +354,9 @@ func (d *diagnosis) lastingFailure(ref dataplane.PoolRef) failure {
 	return failure{}
 }
 
+// returnPathFailure detects targets whose replies do not reach the clients. Either the data plane has named
+// such targets, or they must route their replies through the proxy and fail the path test although they are
+// healthy.
 func (d *diagnosis) returnPathFailure(ref dataplane.PoolRef, f *lb.Frontend) failure {
 	if message := d.targetFailures[ref]; message != "" {
 		return failure{reason: clusterv1.ReasonNoReturnPath, message: message}
@@ -356,7 +373,8 @@ func (d *diagnosis) returnPathFailure(ref dataplane.PoolRef, f *lb.Frontend) fai
 }
 
 // blockedFailure detects a filter that admits health checks but not forwarded connections, as a NetworkPolicy
-// does on the proxy's own Node. Targets that see the clients' addresses may reject only the test.
+// does on the proxy's own Node. The evidence is a port with healthy targets that fails the path test through
+// both proxies. Targets that see the clients' addresses are exempt, because they may reject only the proxies.
 func (d *diagnosis) blockedFailure(ref dataplane.PoolRef, f *lb.Frontend) failure {
 	s := d.pools[ref]
 	if s == nil || !d.unansweredPorts[f.ID.Socket()] || s.PreserveSourceIP || f.Forwarding == lb.ForwardDirect {

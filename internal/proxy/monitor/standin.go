@@ -25,8 +25,9 @@ func (p *port) canStandInFor(restricted *port) bool {
 	return len(p.Sources) == 0 && p.Announce != "" && p.allowsProbes() && p.kind() == restricted.kind()
 }
 
-// outcomeOfStandIns replaces a test of a restricted port. Other ports are weak evidence, so a fault begins
-// only while all of the port's own connections fail.
+// outcomeOfStandIns returns the outcome for a port that no peer may connect to, from the tests of similar
+// ports. It requests those tests if needed. Other ports are weak evidence, so a fault begins only while all
+// of the port's own connections fail.
 func (m *Monitor) outcomeOfStandIns(s *pathState) pathOutcome {
 	allFail := m.traffic.ports[s.port.ID.Socket()].allFail()
 	if (allFail || s.isFault()) && m.standInsFail(s.port) {
@@ -38,8 +39,9 @@ func (m *Monitor) outcomeOfStandIns(s *pathState) pathOutcome {
 	return pathPassed
 }
 
-// standInsFail reports whether a stand-in of the port's tenant has a fault, or those of sharedMargin others.
-// A tenant can make its own ports fail on one proxy, and that must not move the address of another.
+// standInsFail reports whether a stand-in of the port's own tenant has a fault, or stand-ins of at least
+// sharedMargin other tenants do. A tenant can make its own ports fail on one proxy, and that must not move
+// another's address.
 func (m *Monitor) standInsFail(restricted *port) bool {
 	failing := map[lb.TenantID]bool{}
 	for socket, s := range m.paths {
@@ -50,8 +52,9 @@ func (m *Monitor) standInsFail(restricted *port) bool {
 	return failing[restricted.tenant] || len(failing) >= sharedMargin
 }
 
-// requestStandIns schedules the tests that standInsFail needs. The order of the maps varies the choice, so that
-// a stand-in with broken targets only delays the result.
+// requestStandIns schedules the tests that standInsFail needs: one port of the same tenant, and one each of
+// sharedMargin other tenants. Go's random map order varies the choice, so a stand-in with broken targets only
+// delays the result.
 func (m *Monitor) requestStandIns(restricted *port) {
 	t := m.tenants[restricted.tenant]
 	if t == nil || time.Now().Before(t.standInsDue[restricted.kind()]) {
@@ -71,7 +74,8 @@ func (m *Monitor) requestStandIns(restricted *port) {
 	}
 }
 
-// requestStandIn returns false if the tenant has no suitable port.
+// requestStandIn schedules a path test of one of t's ports that can stand in for restricted, unless that port
+// is being tested already. It returns false if t has no such port.
 func (m *Monitor) requestStandIn(t *tenant, restricted *port) bool {
 	for socket, p := range t.ports {
 		if !p.canStandInFor(restricted) || !m.shouldWork(p) {

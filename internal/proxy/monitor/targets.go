@@ -92,6 +92,8 @@ func (m *Monitor) suspect(ref dataplane.PoolRef) {
 	}
 }
 
+// scheduleTest returns the pending test of a pool, and creates one if necessary. A recheck overrides a
+// survey.
 func (t *tenant) scheduleTest(id lb.PoolID, why purpose) *test {
 	if t.tests[id] == nil {
 		t.tests[id] = &test{finished: make(chan struct{})}
@@ -113,14 +115,18 @@ func (m *Monitor) TestAll() {
 	m.invalidateAll()
 }
 
+// requireTest makes a pool count as unchecked until a test connection has finished, if its health check does
+// not cover the port that gets the traffic.
 func (t *tenant) requireTest(id lb.PoolID) {
 	if t.pools[id].hasUncheckedPort() {
 		t.unproven[id] = true
 	}
 }
 
-// Confirm tests the backends of an address, because their health checks may be some seconds old. It returns
-// true once the last result of Assess includes these tests. Until then, call it after each call to Assess.
+// Confirm tests the backends of an address again, because their health checks may be some seconds old. It
+// does not block. The first call schedules the tests, and Confirm returns true once the last result of Assess
+// includes them. Until then, call it after each call to Assess, or the request is forgotten. It returns false
+// for an address that no tenant uses.
 func (m *Monitor) Confirm(a netip.Addr) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -173,6 +179,8 @@ func (m *Monitor) expireConfirmations() {
 	}
 }
 
+// startDueTests starts a tenant's scheduled tests that are due, until testsPerTenant are running. The caller
+// must hold m.mu.
 func (m *Monitor) startDueTests(t *tenant) {
 	now := time.Now()
 	for id, test := range t.tests {
@@ -185,6 +193,9 @@ func (m *Monitor) startDueTests(t *tenant) {
 	}
 }
 
+// startTest tests a pool in the background. A failure counts toward the verdict only if an address can move
+// because of the pool, and not if a survey fails on a new pool. Diagnose gets the result in any case. A pool
+// that was removed or has no health check passes at once. The caller must hold m.mu.
 func (m *Monitor) startTest(t *tenant, id lb.PoolID) {
 	p := t.pools[id]
 	if p == nil || !p.isChecked() {
@@ -227,6 +238,8 @@ func (m *Monitor) recordResult(t *tenant, p *pool, r targetResult) {
 	}
 }
 
+// finishTest records the result of a pool's test. A test that passed is deleted, and one that failed is
+// repeated after retestInterval. If the result has changed, the next Assess recomputes the tenant's findings.
 func (m *Monitor) finishTest(t *tenant, id lb.PoolID, err error) {
 	test := t.tests[id]
 	wasFailing := test.failure != ""
@@ -285,6 +298,8 @@ func (m *Monitor) testPool(p *pool, targets []lb.Target, why purpose) (first tar
 	return first, first.failure(p)
 }
 
+// testTarget connects to the port that gets a target's traffic, unless the health check covers that port or
+// probes are disabled. A recheck first repeats the health check, and connects only if that passes.
 func (m *Monitor) testTarget(p *pool, target lb.Target, why purpose) targetResult {
 	result := targetResult{target: target}
 	connect := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: surveyTimeout}
@@ -335,8 +350,8 @@ type poolState struct {
 // ejectionHold keeps a warning unchanged while a bad Pod returns for another try.
 const ejectionHold = 3 * Interval
 
-// trackEjections takes the pool's ejected targets. It keeps naming the same one for as long as possible, because each
-// change of the message is a write to the hub.
+// trackEjections chooses which of the pool's ejected targets the warning names. It keeps naming the same one
+// for as long as possible, because each change of the message is a write to the hub.
 func (s *poolState) trackEjections(now time.Time, ejected []netip.AddrPort) {
 	isNamed := func(target netip.AddrPort) bool { return target.Addr() == s.ejectedPod }
 	switch {
@@ -351,7 +366,8 @@ func (s *poolState) trackEjections(now time.Time, ejected []netip.AddrPort) {
 	}
 }
 
-// ejectionWarning is empty once the ejected Pod drains or is gone, as in a rollout.
+// ejectionWarning returns a warning about the Pod that the HTTP data plane has ejected. There is none once
+// that Pod drains or is gone, as in a rollout.
 func (s *poolState) ejectionWarning() failure {
 	if !s.ejectedPod.IsValid() {
 		return failure{}
@@ -365,7 +381,8 @@ func (s *poolState) ejectionWarning() failure {
 	return failure{}
 }
 
-// trackFailingPod warns of a Pod that its kubelet reaches and the proxy does not. pod may be nil.
+// trackFailingPod sets s.podWarning once a Pod has been ready, but has failed the proxy's health check, for
+// failureGrace. Its kubelet then reaches it and the proxy does not. pod is nil if there is no such Pod.
 func (s *poolState) trackFailingPod(now time.Time, pod *lb.Target) {
 	switch {
 	case pod == nil:
@@ -380,6 +397,8 @@ func (s *poolState) trackFailingPod(now time.Time, pod *lb.Target) {
 	}
 }
 
+// fail records a failure of the pool, and when the failures began. If the first result after a restart is a
+// failure, it counts as having lasted for failureGrace already.
 func (s *poolState) fail(now time.Time, f failure) {
 	switch {
 	case s.resumed:
@@ -464,6 +483,7 @@ func (m *Monitor) takeResults() map[dataplane.PoolRef]targetResult {
 	return results
 }
 
+// record updates the pool's failure with the result of a test connection.
 func (s *poolState) record(r targetResult, now time.Time) {
 	if !s.isFailure(r.connectErr) {
 		s.ignoresProxies = r.connectErr != nil

@@ -175,6 +175,8 @@ func (p *Store) differences(filter func(watch.Resource, watch.Key) bool) []watch
 	return out
 }
 
+// updateState updates the result of Frozen. It keeps the previous pointer if nothing has changed, because the
+// proxy's loop compares pointers to decide whether to report.
 func (p *Store) updateState(claimsChanged bool) {
 	if p.frozen == nil {
 		p.state = nil

@@ -59,8 +59,9 @@ func (p *Store) isClassPending(class string) bool {
 	return false
 }
 
-// resync replaces the proxy's copies of objects with the restored hub's versions, as far as that is
-// safe now. changes are the latest watch events.
+// resync replaces the proxy's copies of objects with the restored hub's versions, as far as that is safe now,
+// and advances the phase. resyncState lists the rules. The first call after the relist compares all objects.
+// Later calls start from changes, the latest watch events. It returns the changes that took effect.
 func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	touched := map[string]bool{}
 	if p.phase == Listing {
@@ -122,9 +123,10 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	return out
 }
 
-// canResyncNamespace reports whether the proxy may replace its copies of a namespace's objects with
-// the restored hub's versions. observed is the namespace's Tenant in the hub, and effective is the
-// proxy's copy of that Tenant.
+// canResyncNamespace reports whether the proxy may replace its copies of a namespace's objects with the
+// restored hub's versions. If the namespace carries traffic, its agent must first have rewritten them, which
+// it confirms in the Tenant's status.agentEpoch. observed is the namespace's Tenant in the hub, and effective
+// is the proxy's copy of that Tenant.
 func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alpha1.Tenant) bool {
 	switch {
 	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0 && p.routesIn[namespace] == 0: // A resync cannot disrupt traffic.
@@ -185,7 +187,8 @@ func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]b
 func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	for _, ns := range p.claimsByAddress[k] {
 		touched[ns] = true
-		if delete(p.claimsByNamespace[ns], k); len(p.claimsByNamespace[ns]) == 0 {
+		delete(p.claimsByNamespace[ns], k)
+		if len(p.claimsByNamespace[ns]) == 0 {
 			delete(p.claimsByNamespace, ns)
 		}
 	}
@@ -218,8 +221,10 @@ func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	}
 }
 
-// describesExternalPorts is false for a rebuilt Address until the manager has copied its Service's state.
-// Switching to it earlier would drop the node ports.
+// describesExternalPorts reports whether an Address behind an external load balancer lists all of its ports
+// in spec.external. It is true for any other Address. After a restore, the manager first recreates the
+// Address, and then copies those ports from the Service. Switching to the Address in between would drop the
+// node ports.
 func describesExternalPorts(o watch.Object) bool {
 	a, _ := o.(*v1alpha1.Address)
 	if a == nil || a.Spec.External == nil || a.Spec.Phase != v1alpha1.AddressAllocated {
@@ -241,6 +246,8 @@ func isAllocated(holders []v1alpha1.Holder, h v1alpha1.Holder) bool {
 	})
 }
 
+// updateClaims rebuilds the entries of p.claims for the touched namespaces. It copies the map, because
+// earlier results of Frozen share it.
 func (p *Store) updateClaims(touched map[string]bool) {
 	if len(touched) == 0 {
 		return

@@ -44,6 +44,8 @@ func NewStore(pool string, saved watch.Objects) *Store {
 // All yields the objects that the configuration is built from.
 func (p *Store) All(yield func(watch.Change) bool) { p.effective.All(yield) }
 
+// setEffective applies a change to the objects that the proxy serves, and updates the counts of Addresses and
+// Routes.
 func (p *Store) setEffective(c watch.Change) {
 	if c.Resource == watch.Addresses {
 		p.count(p.effective[watch.Addresses][c.Key], -1)

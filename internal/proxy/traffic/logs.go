@@ -45,7 +45,8 @@ func newLogForwarder(source telemetry.LogSource) *logForwarder {
 	return f
 }
 
-// subscribe replaces the subscriptions. It must not be called concurrently.
+// subscribe replaces the subscriptions, and tells the source which Routes to log. Existing readers keep their
+// buffers. If the source fails, the new readers get a warning. It must not be called concurrently.
 func (f *logForwarder) subscribe(subscriptions map[uint64]stream.LogSubscription) {
 	previous := f.readers.Load()
 	if len(previous.bySubscription) == 0 && len(subscriptions) == 0 {

@@ -77,7 +77,8 @@ func (p *poller) poll(ctx context.Context, conn sender) (time.Duration, error) {
 	return cost, conn.Send(ctx, stream.Message{Report: report})
 }
 
-// takeChanged returns the samples that the manager needs, and records them as sent.
+// takeChanged returns the samples that have changed since the last report, and records them as sent. Once per
+// stream.ResendInterval, it returns all of them.
 func (p *poller) takeChanged(samples []telemetry.Sample) []telemetry.Sample {
 	resend := time.Since(p.resentAt) >= stream.ResendInterval
 	if resend {

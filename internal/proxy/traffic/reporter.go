@@ -1,5 +1,7 @@
-// Package traffic sends a proxy's traffic counters and live access logs to the manager. Forwarding
-// never waits for it.
+// Package traffic sends a proxy's traffic counters and live access logs to the manager, from where they reach
+// the tenants' metrics and the CLI. Forwarding never waits for it.
+//
+// Start reading at Options.runStream. A poller sends the counters, and a logForwarder the logs.
 package traffic
 
 import (
@@ -43,7 +45,9 @@ func Start(o Options) (stop func()) {
 	}
 }
 
-// runStream reports through one stream, which outlasts running for the last report.
+// runStream opens one stream to the manager, and starts reporting when the manager first says what it needs.
+// Until then, canceling running closes the stream at once. Afterwards, the stream stays open until the
+// pollers have sent a last report.
 func (o Options) runStream(running context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(running))
 	defer cancel()

@@ -1,9 +1,13 @@
-// Package tunnels connects tunnel/server to the proxy.
+// Package tunnels runs the proxy's end of the WireGuard tunnels to tenant clusters. It configures
+// tunnel/server from the hub's objects, rotates the proxy's keys, and reports which connectors answer.
 //
 //	Tenants, classes ─▶ plan ─▶ server ─▶ reachability ─▶ ProxyReports, health checks, failover
 //
-// The server is configured in the background, so a fault of the tunnels delays no other change. A tenant
-// counts as unreachable from the moment that it is planned, so no acknowledgement implies too much.
+// The server is configured in the background, so a fault of the tunnels delays no other change. A new tenant
+// is reported as unreachable until a connector answers, so the proxy can acknowledge its Tenant without
+// implying that the tunnel works.
+//
+// Start reading at Controller.Apply and Controller.step.
 package tunnels
 
 import (
@@ -107,7 +111,9 @@ type tenantState struct {
 	recoveries       *rate.Limiter
 }
 
-// observe records the server's result, and returns true if the tenant's report changes.
+// observe records which of the tenant's connectors do not answer, and returns true if its report changes. A
+// loss is reported at once. Recoveries are rate-limited, so that a flapping connector causes few writes to
+// the hub.
 func (s *tenantState) observe(unreachable []int) bool {
 	before := s.reported
 	for lane := range tunneladdr.Lanes {
@@ -181,7 +187,8 @@ func store[T watch.Object](objects map[string]T, change watch.Change) {
 	}
 }
 
-// Apply implements proxy.Tunnels.
+// Apply implements proxy.Tunnels. It computes a new plan if a Tenant, a class or stopped has changed, and
+// leaves it to the background goroutine to configure the server.
 func (c *Controller) Apply(stopped bool) {
 	if c.planned && c.stopped == stopped {
 		return
@@ -216,6 +223,8 @@ func (c *Controller) Apply(stopped bool) {
 	wake.Signal(c.changed)
 }
 
+// run calls step after each change, and at least once per maxStepInterval, until ctx is done. It calls report
+// if there is something new to report.
 func (c *Controller) run(ctx context.Context, report func()) {
 	for {
 		select {
@@ -264,6 +273,8 @@ func (c *Controller) step() bool {
 	return statusChanged || reportsChanged || c.reporting != wasReporting
 }
 
+// configure creates or rotates the keys if that is due, and makes the server match p. It removes the tunnels
+// from the host if p has no address for this proxy. The caller must hold c.serverMu.
 func (c *Controller) configure(p *plan) error {
 	if p.enabled {
 		err := c.keys.update(p.publishedNext)
@@ -313,7 +324,9 @@ func (c *Controller) Remove() error {
 	return c.removeFromHost()
 }
 
-// observe updates the tenants that the server knows, and returns true if a report changes.
+// observe records which connectors do not answer, and returns true if a report changes. Without a configured
+// server, none answers. When a tenant connects, observe has the health of its targets checked again. The
+// caller must hold both locks.
 func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 	if c.configured == nil {
 		for _, s := range c.states {
@@ -345,7 +358,8 @@ func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 	return changed
 }
 
-// reachableTenants omits the tenants whose connectors may be about to answer a starting proxy.
+// reachableTenants returns whether a connector of each tenant answers. It omits an unconnected tenant if that
+// has published no keys, or if the proxy has just started and the connectors may still be about to answer.
 func (c *Controller) reachableTenants() map[lb.TenantID]bool {
 	reachable := map[lb.TenantID]bool{}
 	for _, t := range c.plan.tenants {
@@ -358,7 +372,12 @@ func (c *Controller) reachableTenants() map[lb.TenantID]bool {
 	return reachable
 }
 
-// trackStartup ends the waits of a starting proxy. They are bounded, because a tenant may never connect.
+// trackStartup decides when a starting proxy stops waiting for its tunnels. There are two waits, and each has
+// a timeout, because a tenant may never connect:
+//
+//   - Reports wait until all connectors answer, for at most reportDelay. Then c.reporting is set.
+//   - If the tunnels were interrupted, the proxy leaves addresses with its peers until a connector of their
+//     tenant answers, for at most connectTimeout. Then c.settled is set.
 func (c *Controller) trackStartup() {
 	if c.settled && c.reporting {
 		return

@@ -40,6 +40,7 @@ type keyStore struct {
 	publishedSince time.Time
 }
 
+// load reads the keys of the previous process. A missing file is not an error.
 func (s *keyStore) load() error {
 	content, err := os.ReadFile(s.file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,7 +64,9 @@ func (s *keyStore) set(keys privateKeys) {
 	s.publishedSince = time.Time{}
 }
 
-// update creates or rotates the keys if that is due.
+// update creates the first keys, or switches to the next key once the current one has expired. publishedNext
+// is the next key as the hub shows it. The switch waits until the hub has shown that key for a while, so that
+// the connectors know it in advance.
 func (s *keyStore) update(publishedNext string) error {
 	switch {
 	case s.public == nil:
@@ -86,6 +89,7 @@ func (s *keyStore) isExpired() bool {
 	return s.lifetime > 0 && time.Since(s.private.Since) >= s.lifetime
 }
 
+// switchTo makes current the key in use, and generates the next one. If it cannot save them, nothing changes.
 func (s *keyStore) switchTo(current tunnel.Key) error {
 	next, err := wgtypes.GeneratePrivateKey()
 	if err != nil {

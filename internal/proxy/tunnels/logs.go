@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/telemetry"
 )
 
-// Logs is a telemetry.LogSource that replaces the aliases in the entries of Source.
+// Logs is a telemetry.LogSource that replaces the alias in each access log entry of Source with the target's
+// real address, which is the one that users know.
 type Logs struct {
 	Source telemetry.LogSource
 
@@ -42,6 +43,7 @@ func (l *Logs) SetLogged(routes []lb.ObjectRef, sink telemetry.LogSink) error {
 	return l.Source.SetLogged(routes, logSink{LogSink: sink, logs: l})
 }
 
+// resolve returns the address that an alias stands for, or the alias itself if it is unknown.
 func (l *Logs) resolve(id lb.TenantID, alias netip.Addr) netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -26,6 +26,8 @@ type plan struct {
 	refused []string
 }
 
+// newPlan returns the tunnels that a proxy should serve: one for each Tenant that has a tunnel and may use
+// the pool, oldest first.
 func newPlan(proxy, pool string, classes map[string]*v1alpha1.LoadBalancerClass, tenants map[string]*v1alpha1.Tenant) *plan {
 	p := &plan{}
 	byPool := tenancy.ClassesByPool(maps.Values(classes))
@@ -48,6 +50,8 @@ func newPlan(proxy, pool string, classes map[string]*v1alpha1.LoadBalancerClass,
 	return p
 }
 
+// addClass enables the tunnels, and copies this proxy's address and published key from the status of a class,
+// if the manager has listed the proxy there.
 func (p *plan) addClass(proxy string, status *v1alpha1.ClassTunnel) {
 	p.enabled = true
 	i := slices.IndexFunc(status.Proxies, func(peer v1alpha1.TunnelPeer) bool { return peer.Name == proxy })
@@ -67,6 +71,8 @@ func (p *plan) addClass(proxy string, status *v1alpha1.ClassTunnel) {
 	}
 }
 
+// addTenant admits the current and next keys of a Tenant's connectors. It refuses a Tenant that is suspended
+// or has no valid block of aliases.
 func (p *plan) addTenant(t *v1alpha1.Tenant) {
 	block, err := netip.ParsePrefix(t.Status.Tunnel.AliasCIDR)
 	if err != nil || t.Spec.Suspend {

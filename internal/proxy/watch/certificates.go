@@ -34,7 +34,8 @@ type CertificateMirror struct {
 // keySource is certificateResource or secretResource in one namespace.
 type keySource struct{ namespace, resource string }
 
-// keySources omits the Secrets of namespaces without Routes, because each watch costs the hub something.
+// keySources returns the watches that the proxy needs for its certificates. It omits the Secrets of
+// namespaces without Routes, because each watch adds load to the hub.
 func (s *scope) keySources() sets.Set[keySource] {
 	sources := sets.New[keySource]()
 	for namespace := range s.keyNamespaces {
@@ -47,6 +48,8 @@ func (s *scope) keySources() sets.Set[keySource] {
 	return sources
 }
 
+// newMirror returns a Mirror of the source's RouteCertificates, or of its Secret with the default
+// certificate.
 func (s keySource) newMirror(changed chan struct{}) *Mirror {
 	mirror := &Mirror{
 		groupVersion: v1alpha1.GroupVersion,
@@ -92,7 +95,8 @@ func (m *CertificateMirror) List() (objects []any, unlisted sets.Set[string], kn
 	return objects, unlisted, m.complete
 }
 
-// follow runs watch for each source in the scope, until ctx is done.
+// follow keeps one call of watch running for each source of certificates, and starts and stops them as the
+// Inbox's scope changes. It returns when ctx is done and all have stopped.
 func (m *CertificateMirror) follow(ctx context.Context, in *Inbox, watch func(context.Context, *Mirror)) {
 	var watches sync.WaitGroup
 	defer watches.Wait()
@@ -142,7 +146,9 @@ func (m *CertificateMirror) setScope(s *scope, start func(keySource) *runningMir
 	}
 }
 
-// waitForRoutes waits until the namespaces that have Routes are listed, for at most certificateWait.
+// waitForRoutes waits until the certificates are listed in all namespaces that have Routes for this pool.
+// That keeps a starting proxy from serving the hub's Routes without their certificates. Once the namespaces
+// are known, it waits for at most certificateWait.
 func (m *CertificateMirror) waitForRoutes(ctx context.Context, in *Inbox) {
 	s, err := in.waitForScope(ctx, func(s *scope) bool { return s.routeNamespaces != nil })
 	if err != nil || len(s.routeNamespaces) == 0 {

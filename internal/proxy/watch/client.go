@@ -77,6 +77,7 @@ func groupConfig(cfg *rest.Config, gv schema.GroupVersion, codecs runtime.Negoti
 	return cfg
 }
 
+// do sends a request once, with RequestTimeout, and decodes the response into a new T.
 func do[T any, P interface {
 	*T
 	runtime.Object
@@ -119,6 +120,8 @@ func (c *Client) UpdateProxyStatus(ctx context.Context, px *v1alpha1.Proxy) (*v1
 	return do[v1alpha1.Proxy](ctx, c.fairlead.Put().Resource("proxies").Name(px.Name).SubResource("status").Body(px))
 }
 
+// CountProxies implements Hub. It lists a single Proxy, and adds the API server's count of the remaining
+// ones.
 func (c *Client) CountProxies(ctx context.Context) (int, error) {
 	list, err := do[v1alpha1.ProxyList](ctx, c.fairlead.Get().Resource("proxies").VersionedParams(&metav1.ListOptions{Limit: 1}, c.parameters))
 	if err != nil {

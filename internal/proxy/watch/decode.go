@@ -15,8 +15,9 @@ import (
 	strictjson "sigs.k8s.io/json"
 )
 
-// Unmarshal decodes JSON into o. It sets translate.AnnotationUnknownField on a Route or LoadBalancer
-// whose spec has a field of a newer version.
+// Unmarshal decodes JSON into o. If the spec of a Route or LoadBalancer has a field that this version does
+// not know, it sets translate.AnnotationUnknownField. The proxy then refuses the object instead of ignoring a
+// field that may restrict access.
 func Unmarshal(data []byte, o Object) error {
 	unknown, err := strictjson.UnmarshalStrict(data, o, strictjson.DisallowUnknownFields)
 	if err != nil || len(unknown) == 0 {
@@ -54,8 +55,9 @@ func (d markingDecoder) Decode(
 	return o, gvk, err
 }
 
-// markUnknownFields decodes each spec in data again, because strict decoding reports only the first
-// 100 fields. o is the object or list that data was decoded into.
+// markUnknownFields sets translate.AnnotationUnknownField on each Route or LoadBalancer whose spec has an
+// unknown field. o is the object or list that data was decoded into. It decodes each spec again, because
+// strict decoding reports only the first 100 unknown fields of a response.
 func markUnknownFields(data []byte, o runtime.Object) error {
 	switch o := o.(type) {
 	case *v1alpha1.Route:
@@ -68,6 +70,7 @@ func markUnknownFields(data []byte, o runtime.Object) error {
 	return nil
 }
 
+// markItems calls markUnknownFields for each item of a list, with that item's part of data.
 func markItems(data []byte, list runtime.Object) error {
 	var raw struct {
 		Items []json.RawMessage `json:"items"`
@@ -83,6 +86,7 @@ func markItems(data []byte, list runtime.Object) error {
 	})
 }
 
+// markSpec decodes the spec in data into emptySpec, and annotates o with the path of the first unknown field.
 func markSpec(data []byte, o *metav1.ObjectMeta, emptySpec any) error {
 	var raw struct {
 		Spec json.RawMessage `json:"spec"`

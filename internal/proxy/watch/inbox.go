@@ -212,8 +212,8 @@ func (in *Inbox) forget(r Resource, k Key) {
 	in.add(Change{r, k, nil})
 }
 
-// store passes the events of one kind's reflector to the Inbox. It drops all events once the hub
-// has been restored from a backup or replaced.
+// store passes the events of one kind's reflector to the Inbox. It belongs to one generation, and drops all
+// events once the hub has been restored from a backup or replaced.
 type store struct {
 	in         *Inbox
 	resource   Resource

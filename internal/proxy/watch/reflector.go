@@ -26,8 +26,9 @@ func reconnectBackoff() *wait.Backoff {
 	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 6, Cap: time.Second}
 }
 
-// forbiddenBackoff returns the delays after the hub denied access. The manager normally grants it at once,
-// but a proxy can have a watch for each of many namespaces.
+// forbiddenBackoff returns the delays after the hub denied access to a namespace's certificates. They start
+// short, because the manager normally grants access at once. They grow longer than those of reconnectBackoff,
+// because a proxy can have such a watch for each of many namespaces.
 func forbiddenBackoff() *wait.Backoff {
 	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 1.5, Jitter: 0.5, Steps: 20, Cap: 10 * time.Second}
 }
@@ -113,7 +114,9 @@ func (c *Client) watchMirror(ctx context.Context, m *Mirror) {
 	c.reflect(ctx, m.resource, lw, m.object, m.newStore())
 }
 
-// reflect lists and watches one resource until ctx ends.
+// reflect lists and watches one resource until ctx ends, and reconnects with backoff. It reports failures to
+// c.watchErrors, except for the first denials of a certificate watch, which are normal until the manager has
+// granted access.
 func (c *Client) reflect(ctx context.Context, resource string, lw cache.ListerWatcher, of runtime.Object, into cache.ReflectorStore) {
 	r := cache.NewReflectorWithOptions(lw, of, into, cache.ReflectorOptions{Name: resource, Backoff: reconnectBackoff()})
 	reconnectDelay := reconnectBackoff().DelayWithReset(clock.RealClock{}, 10*time.Second)

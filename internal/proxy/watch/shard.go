@@ -98,7 +98,8 @@ func (in *Inbox) resetShard() {
 	in.updateScope()
 }
 
-// countUse records that o became known if n is 1, or was forgotten if n is -1. o may be nil.
+// countUse updates the counts from which the scope is derived, and marks the scope as outdated if it may have
+// changed. n is 1 if o became known, and -1 if it was forgotten. o may be nil.
 func (in *Inbox) countUse(o Object, n int) {
 	changed := false
 	switch o := o.(type) {
@@ -129,7 +130,9 @@ func addCount[K comparable](counts map[K]int, key K, n int) bool {
 	return len(counts) != before
 }
 
-// updateScope must be called, with in.mu held, after each change of the known objects or their versions.
+// updateScope recomputes the scope if it is outdated, and advances the versions that the proxy may
+// acknowledge unless a watch still lacks objects of the scope. Call it, with in.mu held, after each change of
+// the known objects or their versions.
 func (in *Inbox) updateScope() {
 	if in.scopeOutdated && in.pool != "" {
 		in.replaceScope()
@@ -139,6 +142,9 @@ func (in *Inbox) updateScope() {
 	}
 }
 
+// replaceScope derives a new scope from the known objects, and wakes the watches that wait on the old one. If
+// the new scope includes objects that a watch still excludes, it sets in.widening. The proxy then
+// acknowledges no newer resource versions, because it has not seen all changes up to them.
 func (in *Inbox) replaceScope() {
 	classes := tenancy.ClassesByPool(valuesOf[*v1alpha1.LoadBalancerClass](in.known[Classes]))
 	tenants := tenancy.TenantsByNamespace(valuesOf[*v1alpha1.Tenant](in.known[Tenants]))
@@ -183,8 +189,9 @@ func (in *Inbox) hasListed(resources ...Resource) bool {
 	return !slices.ContainsFunc(resources, func(r Resource) bool { return in.versions[r] == "" })
 }
 
-// otherPools returns the other proxy pools whose classes all publish their address ranges. The proxy needs
-// the Addresses of the remaining pools to refuse them as targets.
+// otherPools returns the proxy pools whose Addresses this proxy need not watch. The proxy must refuse load
+// balancer addresses as targets, so it can skip another pool only if all classes of that pool publish their
+// address ranges.
 func (in *Inbox) otherPools(classes tenancy.PoolClasses) sets.Set[string] {
 	lacksRanges := func(name string) bool { return len(in.class(name).Status.AddressRanges) == 0 }
 
@@ -197,7 +204,9 @@ func (in *Inbox) otherPools(classes tenancy.PoolClasses) sets.Set[string] {
 	return pools
 }
 
-// otherNamespaces returns the namespaces of the Tenants that cannot use this pool and have no address in it.
+// otherNamespaces returns the namespaces whose objects this proxy need not watch: those of the Tenants that
+// cannot use this pool and have no address in it. A Tenant that names a missing class is still watched; see
+// isClassMissing.
 func (in *Inbox) otherNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := sets.New[string]()
 	for namespace, t := range tenants {
@@ -209,6 +218,8 @@ func (in *Inbox) otherNamespaces(classes tenancy.PoolClasses, tenants map[string
 	return namespaces
 }
 
+// keyNamespaces returns the namespaces whose RouteCertificates the proxy watches: those of the Tenants that
+// may use this pool, and those with a Route whose class is in this pool or is missing.
 func (in *Inbox) keyNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := in.routeNamespaces(classes, tenants)
 	for namespace, t := range tenants {
@@ -224,6 +235,7 @@ func (in *Inbox) keyNamespaces(classes tenancy.PoolClasses, tenants map[string]*
 	return namespaces
 }
 
+// routeNamespaces returns the namespaces that have a Route with a class of this pool, and may use that class.
 func (in *Inbox) routeNamespaces(classes tenancy.PoolClasses, tenants map[string]*v1alpha1.Tenant) sets.Set[string] {
 	namespaces := sets.New[string]()
 	for use := range in.routes {
@@ -239,7 +251,8 @@ func (in *Inbox) class(name string) *v1alpha1.LoadBalancerClass {
 	return class
 }
 
-// isClassMissing matters because the proxy keeps serving a class that was deleted while in use.
+// isClassMissing reports whether the hub lacks a class. Such a class may belong to this pool, because the
+// proxy keeps serving a class that was deleted while in use.
 func (in *Inbox) isClassMissing(name string) bool { return in.class(name) == nil }
 
 func valuesOf[T Object](objects map[Key]Object) iter.Seq[T] {
@@ -273,8 +286,9 @@ func (in *Inbox) waitForScope(ctx context.Context, satisfies func(*scope) bool) 
 	}
 }
 
-// rescope records that the watch of r continues with other exclusions. added holds the objects that only
-// the previous watch excluded. The caller must hold in.mu.
+// rescope records that the watch of r continues with other exclusions. It delivers added, the objects that
+// only the previous watch excluded, and a deletion for each object that is now excluded. The caller must hold
+// in.mu.
 func (in *Inbox) rescope(r Resource, excluded sets.Set[string], added []Object) {
 	b := listBatch(r, added, "")
 	b.isList = false

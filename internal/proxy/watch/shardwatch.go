@@ -107,8 +107,9 @@ func (w *shardWatch) watch(ctx context.Context, o metav1.ListOptions) (watch.Int
 	return w.untilOutdated(ctx, opened), nil
 }
 
-// listValues returns the objects that have one of the values, as they were at a resource version. After an
-// error, the reflector lists everything again.
+// listValues fetches the objects that a watch is about to stop excluding: those whose shard field has one of
+// the values. It reads them at the resource version from which the watch continues, so that no change is
+// missed. After an error, the reflector lists everything again.
 func (w *shardWatch) listValues(ctx context.Context, values sets.Set[string], version string) ([]Object, error) {
 	if len(values) > maxPartialLists {
 		return nil, fmt.Errorf("listing again, because %d values of %s were added to the shard", len(values), w.field())
@@ -132,7 +133,8 @@ func (w *shardWatch) listValues(ctx context.Context, values sets.Set[string], ve
 	return objects, nil
 }
 
-// checkRefusal gives up the selector if err says that it is too long.
+// checkRefusal handles an error that says that the field selector made the request too long. Later requests
+// then exclude nothing. Other errors are returned unchanged.
 func (w *shardWatch) checkRefusal(err error) error {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
@@ -171,6 +173,8 @@ func (w *shardWatch) untilOutdated(ctx context.Context, opened watch.Interface) 
 	return &notifyingWatch{Interface: watch.NewProxyWatcher(events), lost: stop}
 }
 
+// waitUntilOutdated returns when a watch with the given exclusions must be replaced: at once if the scope
+// needs an excluded value, and after narrowingDelay if the watch could only exclude more.
 func (w *shardWatch) waitUntilOutdated(ctx context.Context, excluded sets.Set[string]) {
 	if _, err := w.in.waitForScope(ctx, func(s *scope) bool { return !s.excluded(w.resource).Equal(excluded) }); err != nil {
 		return

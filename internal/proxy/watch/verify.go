@@ -34,7 +34,7 @@ type verifyState struct {
 	requested, verified int
 	unverified          chan struct{}
 	// fromCheckpoint is true if the proxy loaded its configuration from disk and has not yet checked
-	// for a hub restore or replacement. It is false if this process took over from a running one.
+	// for a hub restore or replacement.
 	fromCheckpoint bool
 	// opened holds, for each watch, the value of requested just after the watch opened. The watch's
 	// events are buffered until verified reaches that value. connected is true until the watch ends.
@@ -66,6 +66,7 @@ type batch struct {
 
 func (b *batch) empty() bool { return b.version == "" && b.objects == nil }
 
+// merge adds the later batch next to b. A full list replaces everything before it.
 func (b *batch) merge(next batch) {
 	if next.isList || b.empty() {
 		*b = next
@@ -193,8 +194,9 @@ func (in *Inbox) BeginVerification() (Verification, bool) {
 	return Verification{in.requested, in.generation, *in.currentIdentity(), watched}, in.verified < in.requested
 }
 
-// FinishVerification detects a hub restore or replacement by comparing the actual state a with the
-// expected state q. It returns false if the check must be repeated.
+// FinishVerification detects a hub restore or replacement by comparing the actual state a with the expected
+// state q. If the hub is unchanged, it releases the buffered events that the check covers. Otherwise it
+// starts a new generation. It returns false if the check must be repeated.
 func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

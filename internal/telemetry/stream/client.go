@@ -129,7 +129,8 @@ func IsUnavailable(err error) bool {
 	return notOpened && !IsRefused(err) && !errors.Is(err, ErrNotInstalled) && !apierrors.IsUnauthorized(err)
 }
 
-// open sends the request on a new connection. audience is that of the connection's tokens.
+// open connects and authorizes a stream. It reads the server's nonce, gets a token whose audience names the
+// requested data and that nonce, and sends it with the request. It returns the audience for renewing the token.
 func (c *Client) open(ctx context.Context, request Request) (_ *Conn, audience string, err error) {
 	access, err := c.endpoint.accessFor(request)
 	if err != nil {
@@ -160,7 +161,8 @@ func (c *Client) open(ctx context.Context, request Request) (_ *Conn, audience s
 	return conn, audience, nil
 }
 
-// renewTokens tries twice within the lifetime of a token. If both attempts fail, the server ends the stream.
+// renewTokens keeps a long stream authorized by sending fresh tokens. It tries twice within the lifetime of a token.
+// If both attempts fail, the server ends the stream.
 func (c *Client) renewTokens(ctx context.Context, conn *Conn, audience string) {
 	for backoff.Sleep(ctx, backoff.Jitter(tokenLifetime, 0.35, 0.45)) {
 		token, err := c.requestToken(ctx, audience)
@@ -189,6 +191,8 @@ func policyMessage(err error) string {
 	return err.Error()
 }
 
+// createToken requests a short-lived token of the endpoint's ServiceAccount. This is the authorization check: an
+// admission policy refuses the request unless the caller may read the data that audience names.
 func createToken(ctx context.Context, core corev1client.CoreV1Interface, endpoint Endpoint, audience string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -213,6 +217,8 @@ func dialAttempts(t Type) int {
 	return 40
 }
 
+// dial opens a WebSocket to the Endpoint. A manager that is not the leader answers 421, and dial then tries again,
+// up to attempts times, because the Service proxy picks a random replica each time.
 func (c *Client) dial(ctx context.Context, attempts int) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

@@ -34,6 +34,8 @@ func decodeFromClient(data []byte) (Message, error) {
 	return Message{Request: m.Request, Token: m.Token}, err
 }
 
+// decodeFromProxy decodes the fields that a proxy may send. It counts the samples and log entries first, so that a
+// compromised proxy cannot exhaust the manager's memory with a huge list.
 func decodeFromProxy(data []byte) (Message, error) {
 	var sizes struct {
 		Report struct{ Samples boundedList }

@@ -8,4 +8,6 @@
 // token's audience names the data, and an admission policy refuses the token unless the client may
 // read that data. The server only verifies the token. This works with every kind of authentication,
 // and writes nothing to etcd. The policies are in config/rbac/*/traffic.yaml.
+//
+// Start at Client.Run and Server.HTTPHandler.
 package stream

@@ -50,7 +50,8 @@ type access struct {
 	maxStreams int
 }
 
-// accessFor validates a request, and returns what it needs at this Endpoint.
+// accessFor validates a request, and returns the token audience that authorizes it and the limit on concurrent
+// streams that it counts toward. Client and server both call it, so they agree on the audience.
 func (e Endpoint) accessFor(r Request) (access, error) {
 	if err := r.validate(); err != nil {
 		return access{}, err

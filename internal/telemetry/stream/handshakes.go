@@ -18,8 +18,10 @@ type handshake struct {
 	cancel context.CancelFunc
 }
 
-// begin admits a handshake of a client behind a peer. If the peer is at its limit, begin cancels a handshake
-// of the client that has the most, so that a few silent clients cannot keep all others out.
+// begin reserves a place for a connection that is not authorized yet; the caller must call end afterward. peer is
+// the TCP source, usually an API server, and client is the address that it forwards for. If the peer is at its
+// limit, begin cancels a handshake of the client that has the most, so that a few silent clients cannot keep all
+// others out.
 func (h *handshakes) begin(peer, client string, cancel context.CancelFunc) (end func(), admitted bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

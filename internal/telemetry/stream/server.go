@@ -102,7 +102,9 @@ func (s *Server) HTTPHandler(ctx context.Context, active func() bool) http.Handl
 	return mux
 }
 
-// serve returns the reason why the stream has ended. reads limits the bytes from the client.
+// serve runs one stream: it authorizes the client, applies the limit on concurrent streams, and calls the Handler
+// until either side stops or the token expires. It returns the reason why the stream ended. reads limits the bytes
+// from the client; the limit is lifted for an authorized proxy, which uploads traffic data.
 func (s *Server) serve(ctx context.Context, conn *Conn, upgrade *http.Request, reads *rate.Limiter) error {
 	nonce := rand.Text()
 	request, access, err := s.handshake(ctx, conn, upgrade, nonce)
@@ -135,7 +137,8 @@ func (s *Server) serve(ctx context.Context, conn *Conn, upgrade *http.Request, r
 	return context.Cause(handlerCtx)
 }
 
-// handshake limits the attempts of each client, so that one cannot keep others from connecting.
+// handshake authorizes a new stream, within a limit on each client's pending attempts. A failed attempt keeps its
+// place for failureDelay, so that one client cannot keep others from connecting.
 func (s *Server) handshake(ctx context.Context, conn *Conn, upgrade *http.Request, nonce string) (Request, access, error) {
 	// The Service proxy appends its client to X-Forwarded-For. Other peers can forge the header.
 	peer, _, _ := net.SplitHostPort(upgrade.RemoteAddr)
@@ -156,6 +159,9 @@ func (s *Server) handshake(ctx context.Context, conn *Conn, upgrade *http.Reques
 	return request, needed, err
 }
 
+// authorize sends the nonce, reads the client's request and token, and has the API server verify that the token was
+// issued for this data and nonce. It limits concurrent TokenReviews, because unauthenticated clients can trigger
+// them.
 func (s *Server) authorize(ctx context.Context, conn *Conn, nonce string) (Request, access, error) {
 	if err := s.checkPolicy(ctx); err != nil {
 		return Request{}, access{}, err
@@ -185,6 +191,8 @@ func (s *Server) authorize(ctx context.Context, conn *Conn, nonce string) (Reque
 	return *first.Request, needed, s.verify(ctx, first.Token, needed.audienceWith(nonce))
 }
 
+// reserve counts a stream toward the limit of its namespace, tenant or proxy, and fails if that is reached. The
+// caller must call release when the stream ends.
 func (s *Server) reserve(a access) (release func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,6 +222,8 @@ type sessionReader struct {
 	incoming chan Message
 }
 
+// run reads from the client until the stream fails. A valid new token extends the stream, and a proxy's other
+// messages go to the Handler. Any other client may send only occasional heartbeats.
 func (r *sessionReader) run(ctx context.Context) error {
 	renewals := rate.NewLimiter(rate.Every(time.Minute), 1)
 	heartbeats := rate.NewLimiter(rate.Every(time.Second), 10)

@@ -35,6 +35,8 @@ type throttledConn struct {
 	limiter *rate.Limiter
 }
 
+// Read delays after each read to keep the client within its byte rate, so that it cannot keep the server busy with a
+// flood of WebSocket frames.
 func (c throttledConn) Read(p []byte) (int, error) {
 	if c.limiter.Limit() == rate.Inf {
 		return c.Conn.Read(p)

@@ -1,5 +1,8 @@
 // Package aliastable defines the ConfigMaps in which an agent tells its connectors what each alias stands for.
 // Each key is the index of an alias, and each value a JSON object with at least the fields of tunnel.Target.
+//
+// Proxies address a Pod only by its alias, so a connector needs this table to find the real address. Start at
+// Decode.
 package aliastable
 
 import (

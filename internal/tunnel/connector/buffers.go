@@ -34,7 +34,10 @@ type loan struct {
 	entry  *fairshare.Entry[string, struct{}]
 }
 
-// grow reports whether the loan came closer to the wanted size. It leaves most of the budget to others.
+// grow raises a connection's part of a shared budget toward wanted, and reports whether it increased.
+// Connections call it to enlarge a socket buffer, or to reserve a place for their handshake. The
+// connector cannot take a loan back, so one loan gets at most an eighth of the free budget, and stays
+// within the share of its namespace and Service.
 func (l *loan) grow(wanted int64) bool {
 	const share = 8
 	b := l.budget

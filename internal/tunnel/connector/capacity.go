@@ -47,7 +47,8 @@ func newShortages(logger *slog.Logger, metrics *metrics) *shortages {
 	return &shortages{logger: logger, metrics: metrics, recent: map[holder]shortage{}}
 }
 
-// record counts a connection or flow to d that was refused or closed.
+// record notes that a connection or UDP flow to d was refused or closed because the connector was full. It updates
+// the metric, warns at most once per limitHold for each Service, and remembers the Service for examples.
 func (s *shortages) record(exhausted resource, d destination) {
 	s.metrics.limited.WithLabelValues(string(exhausted), d.holder.namespace).Inc()
 
@@ -63,7 +64,8 @@ func (s *shortages) record(exhausted resource, d destination) {
 	s.recent[d.holder] = next
 }
 
-// examples returns a target of each Service with a recent shortage, in a stable order.
+// examples returns one target of each Service that has recently lost connections because the connector was full, in
+// a stable order. Ping replies carry the list to the proxies, so that the Services' conditions can show it.
 func (s *shortages) examples(now time.Time) []ping.AliasPort {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,8 +95,9 @@ func newConnectionTable(limit int, shortages *shortages) *connectionTable {
 	return &connectionTable{limit: limit, shortages: shortages, entries: map[*relay]*fairshare.Entry[string, *relay]{}}
 }
 
-// admit adds r. If the table is full, it returns the relay that the caller must abort: the newest of a
-// heavier Service, so that the connections from before a flood survive, or else r itself.
+// admit counts a new TCP connection toward the connector's limit. If the table is full, it returns the relay that
+// the caller must abort: the newest of a Service that holds more connections, so that those from before a flood
+// survive, or else r itself.
 func (t *connectionTable) admit(r *relay) (loser *relay) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,6 +5,8 @@
 //
 // All Services of the cluster share the connector. At a limit, the namespace that holds the most pays, and
 // within it the Service that does. Replies to the proxies' pings name those Services for their conditions.
+//
+// Start at Connector.Run. tcpForwarder.handle and udpForwarder.handle receive the traffic.
 package connector
 
 import (
@@ -186,6 +188,8 @@ func (c *Connector) Run(ctx context.Context) error {
 	}
 }
 
+// stop closes all connections, tells the proxies that the connector has stopped, and closes the tunnel. The pauses
+// let the TCP resets and that message leave first.
 func (c *Connector) stop() {
 	c.tcp.cancel()
 	c.udp.close()
@@ -199,8 +203,9 @@ func (c *Connector) stop() {
 	c.stack.Close()
 }
 
-// Drain asks the proxies to use the other lane, and waits for the open TCP connections or ctx.
-// Run must still be running. UDP flows move to the other connector when Run ends.
+// Drain lets a connector's Pod shut down without cutting connections. It asks the proxies to send new connections to
+// the tenant's other connector, and waits until the open TCP connections have closed or ctx ends. Run must still be
+// running. UDP flows move to the other connector when Run ends.
 func (c *Connector) Drain(ctx context.Context) {
 	c.announce(ping.Draining)
 	start := time.Now()

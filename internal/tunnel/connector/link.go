@@ -36,6 +36,8 @@ const (
 	maxQueuedPings   = 256
 )
 
+// newStack returns the userspace TCP/IP stack that terminates the connections from the tunnel. It accepts packets
+// for any address and can reply from any, because it answers for every alias of the tenant.
 func newStack(l *link) (*stack.Stack, error) {
 	s := stack.New(stack.Options{
 		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, ipv6.NewProtocol},
@@ -71,6 +73,8 @@ type linkEndpoint struct {
 
 func (*linkEndpoint) GSOMaxSize() uint32 { return maxGSOSize }
 
+// WritePackets queues the stack's outgoing packets for link.Read. Like a network card, it drops packets instead of
+// blocking when the queue is full.
 func (e *linkEndpoint) WritePackets(packets stack.PacketBufferList) (int, tcpip.Error) {
 	for _, packet := range packets.AsSlice() {
 		if e.queuedBytes.Load() > maxQueuedBytes {
@@ -137,6 +141,8 @@ func (l *link) sendPing(from netip.Addr, to netip.AddrPort, reply ping.Reply) {
 	}
 }
 
+// Read implements tun.Device. wireguard-go calls it for the next packets to encrypt and send to the proxies: ping
+// replies, and the stack's packets split into segments. It blocks until it has at least one.
 func (l *link) Read(packets [][]byte, sizes []int, offset int) (int, error) {
 	n := 0
 	for n < len(packets) {
@@ -168,6 +174,7 @@ func (l *link) Read(packets [][]byte, sizes []int, offset int) (int, error) {
 	return n, nil
 }
 
+// load copies an outgoing packet of the stack into l.segments, from which Read takes it segment by segment.
 func (l *link) load(packet *stack.PacketBuffer) {
 	defer packet.DecRef()
 	l.endpoint.queuedBytes.Add(-int64(packet.Size()))
@@ -179,6 +186,9 @@ func (l *link) load(packet *stack.PacketBuffer) {
 	l.segments = segmenter{packet: l.flat[unused:], mss: int(packet.GSOOptions.MSS)}
 }
 
+// Write implements tun.Device. wireguard-go calls it with decrypted packets from the proxies, each
+// starting at offset. Pings go to onPing, and all other packets go to the gVisor stack. Write lowers
+// the MSS of SYNs so that replies fit the tunnel, and merges TCP segments to save the stack work.
 func (l *link) Write(packets [][]byte, offset int) (int, error) {
 	merger := l.mergers.Get().(*gro.GRO)
 	defer l.mergers.Put(merger)
@@ -206,6 +216,8 @@ func (l *link) Write(packets [][]byte, offset int) (int, error) {
 	return len(packets), nil
 }
 
+// receivePing reports whether a datagram is addressed to the connector's ping port, and so must bypass the stack. It
+// passes a valid request to onPing.
 func (l *link) receivePing(ip header.Network, datagram header.UDP) bool {
 	to := addressOf(ip.DestinationAddress())
 	if tunneladdr.IndexOf(to) >= ping.Slots || len(datagram) < header.UDPMinimumSize || datagram.DestinationPort() != ping.Port {

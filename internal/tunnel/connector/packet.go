@@ -29,7 +29,8 @@ func networkOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 	return header.IPv6ProtocolNumber
 }
 
-// parse needs the fixed part of the IP header. A fragment has no transport protocol.
+// parse returns an IP packet's header, transport protocol and payload. packet must contain at least the fixed part
+// of the IP header. For an IPv4 fragment, the protocol is 0 and the payload nil.
 func parse(packet []byte) (header.Network, tcpip.TransportProtocolNumber, []byte) {
 	if header.IPVersion(packet) == header.IPv6Version {
 		ip := header.IPv6(packet)
@@ -42,7 +43,8 @@ func parse(packet []byte) (header.Network, tcpip.TransportProtocolNumber, []byte
 	return ip, ip.TransportProtocol(), packet[ip.HeaderLength():]
 }
 
-// clampMSS lowers the MSS option of a SYN, without updating the checksum.
+// clampMSS lowers the maximum segment size (MSS) that a SYN announces, so that the connection's packets fit through
+// the tunnel without fragmentation. It does not update the checksum.
 func clampMSS(segment header.TCP, ipHeaderLen int) {
 	if len(segment) < header.TCPMinimumSize || !segment.Flags().Contains(header.TCPFlagSyn) {
 		return
@@ -74,7 +76,8 @@ type segmenter struct {
 
 func (s *segmenter) more() bool { return s.packet != nil }
 
-// next writes a packet and returns its length.
+// next writes the next packet for the tunnel to out, and returns its length. The stack builds TCP packets far larger
+// than the MTU, so each call cuts off at most mss bytes and gives them their own headers and checksums.
 func (s *segmenter) next(out []byte) int {
 	packet := s.packet
 	ip, protocol, transport := parse(packet)
@@ -129,6 +132,8 @@ func encodeUDP(datagram header.UDP, from, to netip.AddrPort) {
 	datagram.SetChecksum(sum)
 }
 
+// udpPacket builds an IP packet with a UDP datagram, without the stack. It is used for ping replies, and for the
+// packet that an ICMP error quotes.
 func udpPacket(from, to netip.AddrPort, payload []byte) []byte {
 	datagram := append(make([]byte, header.UDPMinimumSize), payload...)
 	encodeUDP(datagram, from, to)

@@ -94,7 +94,8 @@ func (p *proxy) route() wgtypes.PeerConfig {
 	return tunnel.RouteTo(p.active, ranges...)
 }
 
-// follow activates another key if that has authenticated something, and reports whether it did.
+// follow detects that the proxy has rotated its WireGuard key. If authenticated bytes have arrived under another of
+// its keys since the last call, that key becomes the active one. It reports whether the active key changed.
 func (p *proxy) follow(received map[tunnel.Key]userspace.PeerState) bool {
 	previous := p.active
 	for _, key := range p.Keys {
@@ -106,7 +107,8 @@ func (p *proxy) follow(received map[tunnel.Key]userspace.PeerState) bool {
 	return p.active != previous
 }
 
-// setProxies returns the changes to the peers. An invalid proxy affects only itself.
+// setProxies replaces the list of proxies, and returns the WireGuard peers to add, update or remove. A proxy that
+// stays keeps its connection state, and an invalid one is skipped. The caller must hold c.mu.
 func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig) {
 	previous := c.proxies
 	obsolete := map[tunnel.Key]bool{}
@@ -202,6 +204,9 @@ type repairPlan struct {
 	handshakes []tunnel.Key
 }
 
+// plan decides how maintain keeps the tunnel to each proxy working. If a proxy's pings are overdue, it looks up the
+// endpoint again, and schedules a greeting (see greet) and later a new handshake. If no proxy has pinged for
+// newPortAfter, it changes the local UDP port to get a new NAT mapping. It also follows the proxies' key rotations.
 func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]userspace.PeerState, now time.Time) (plan repairPlan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -245,6 +250,7 @@ func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]userspace.
 	return plan
 }
 
+// setConnected records whether a proxy's pings arrive, and reports a change in the log and the metric.
 func (c *Connector) setConnected(p *proxy, connected bool) {
 	if connected == p.connected {
 		return
@@ -259,7 +265,8 @@ func (c *Connector) setConnected(p *proxy, connected bool) {
 	}
 }
 
-// resolve keeps the previous address if the lookup fails.
+// resolve chooses the next address at which to try a new or silent proxy, and wakes Run to apply it. Successive
+// calls cycle through proxy.attempts. It keeps the previous address if there is no candidate.
 func (c *Connector) resolve(ctx context.Context, p *proxy, endpoint string) {
 	addresses, err := lookUp(ctx, endpoint)
 	if err != nil && ctx.Err() == nil {
@@ -276,6 +283,8 @@ func (c *Connector) resolve(ctx context.Context, p *proxy, endpoint string) {
 	wake.Signal(c.wakeup)
 }
 
+// lookUp resolves a proxy's HOST:PORT endpoint. It sorts the addresses, so that retries visit them in a stable
+// order.
 func lookUp(ctx context.Context, endpoint string) (addresses []netip.AddrPort, err error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -296,7 +305,8 @@ func lookUp(ctx context.Context, endpoint string) (addresses []netip.AddrPort, e
 	return addresses, err
 }
 
-// announce advances the state, which never goes back, and tells the proxies.
+// announce tells the proxies the connector's state without waiting for their next ping. The state only moves
+// forward, from Serving to Draining to Stopped.
 func (c *Connector) announce(state ping.State) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -308,6 +318,8 @@ func (c *Connector) announce(state ping.State) {
 	}
 }
 
+// greet sends a proxy an unsolicited ping reply, which carries the connector's state and asks for a ping. It also
+// shows WireGuard on the proxy the connector's current public address. The caller must hold c.mu.
 func (c *Connector) greet(p *proxy) {
 	reply := ping.Reply{State: c.state, Unsolicited: true}
 	for slot := range ping.Slots {
@@ -315,6 +327,8 @@ func (c *Connector) greet(p *proxy) {
 	}
 }
 
+// answerPing replies to a proxy's ping with the connector's state and the Services that have hit its limits, and
+// records that the tunnel works. It ignores pings for the other lane, so that a dead connector does not look alive.
 func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -53,6 +53,8 @@ type relay struct {
 	aborted      atomic.Bool
 }
 
+// run copies data in both directions between the client, which arrives through the tunnel, and the target. It
+// returns when the connection has ended, and closes both sides.
 func (r *relay) run() {
 	defer r.client.Close()
 	defer r.target.Close()
@@ -96,7 +98,8 @@ func (r *relay) finished() bool {
 	return state == tcp.StateClose || state == tcp.StateTimeWait || state == tcp.StateError
 }
 
-// notify runs with the endpoint locked.
+// notify receives the stack's events for the client's connection. It wakes the copy loops, and aborts the relay if
+// that connection has failed. It runs with the endpoint locked, so it must not block.
 func (r *relay) notify(events waiter.EventMask) {
 	if events != waiter.EventOut {
 		wake.Signal(r.readable)
@@ -119,6 +122,8 @@ func (r *relay) abort() {
 
 func (r *relay) hasRoom() bool { return r.client.Readiness(waiter.EventOut) != 0 }
 
+// flushAndAbort resets both sides after a failure. It first gives the client up to resetDelay to acknowledge the
+// buffered data, such as an error response that the target sent just before its reset.
 func (r *relay) flushAndAbort() {
 	defer r.abort()
 	// The stack signals when less than half of the buffer is in use, which now means nothing.
@@ -139,6 +144,8 @@ func (r *relay) resumeUpload() {
 	}
 }
 
+// startUpload starts the goroutine that copies from the client to the target, unless it is running. The goroutine
+// exits while the client is idle, which saves memory with many open connections.
 func (r *relay) startUpload() {
 	if r.uploading.Swap(true) {
 		return
@@ -157,6 +164,8 @@ func (r *relay) startUpload() {
 	}()
 }
 
+// upload copies from the client to the target until the client closes its side, either side fails, or the client is
+// idle (errIdle). During a bulk transfer, it enlarges the receive buffer from the budget that all connections share.
 func (r *relay) upload() error {
 	// The window is half of the buffer, and must stay ahead of the client's slow start.
 	const growth = 8
@@ -202,6 +211,8 @@ func (r *relay) upload() error {
 	}
 }
 
+// writeToTarget moves one chunk of the client's data to the target's socket fd. It peeks at the data and consumes
+// only what the socket accepted, so the rest stays in the stack's buffer. It returns io.EOF at the end of the data.
 func (r *relay) writeToTarget(fd int) (int, error) {
 	scratch := r.forwarder.scratch.get()
 	defer r.forwarder.scratch.put(scratch)
@@ -227,6 +238,8 @@ func (r *relay) writeToTarget(fd int) (int, error) {
 	return n, nil
 }
 
+// download copies from the target to the client until the target closes its side or either side fails. When the
+// target has been idle for repayAfter, it returns the enlarged send buffer to the shared budget.
 func (r *relay) download() error {
 	var err error
 	var source socketPayload
@@ -265,6 +278,8 @@ func (r *relay) download() error {
 	}
 }
 
+// finishDownload passes the end of the target's data on to the client as a FIN. If a write to the target has failed,
+// that end was really a reset, and it returns an error so that the client gets a reset too.
 func (r *relay) finishDownload() error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -277,6 +292,8 @@ func (r *relay) finishDownload() error {
 	return nil
 }
 
+// writeToClient moves the target's pending data into the client's send buffer. If that fills the buffer, it tries to
+// enlarge it from the shared budget, so that the buffer does not limit throughput.
 func (r *relay) writeToClient(source *socketPayload) error {
 	// Atomic keeps the stack from discarding what it has read.
 	n, failure := r.client.Write(source, tcpip.WriteOptions{Atomic: true})
@@ -296,7 +313,8 @@ func (r *relay) writeToClient(source *socketPayload) error {
 // socketPayload lets the stack read from a socket straight into its send buffer.
 type socketPayload struct{ fd, length int }
 
-// prepare returns nil if the socket has data.
+// prepare records how many bytes the target's socket has, because the stack asks for the length before it reads. It
+// returns nil if there is data, EAGAIN if there is none yet, and io.EOF if the target has closed its side.
 func (p *socketPayload) prepare(fd int) error {
 	length, err := unix.IoctlGetInt(fd, unix.SIOCINQ)
 	if err == nil && length == 0 {

@@ -59,7 +59,9 @@ func (t *targets) set(byIndex tunnel.Targets) {
 	t.replaced = make(chan struct{})
 }
 
-// find accepts aliases on both lanes, because a connector stands in for a dead one.
+// find translates the alias and port of an incoming packet to the real address to dial. It returns false unless the
+// agent has published that port and the address is safe to dial, so a proxy cannot reach anything else in the
+// cluster. It accepts aliases on both lanes, because a connector takes over the traffic of a dead one.
 func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -83,7 +85,8 @@ func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination,
 	}, true
 }
 
-// await is like find, but waits for publishTimeout.
+// await is like find, but waits up to publishTimeout for an unknown alias, because a proxy can learn of a new Pod
+// before the connector does.
 func (t *targets) await(ctx context.Context, protocol lb.Protocol, alias netip.AddrPort) (destination, bool) {
 	deadline := time.Now().Add(publishTimeout)
 	for {

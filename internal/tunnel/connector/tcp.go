@@ -63,7 +63,10 @@ const (
 	ignore
 )
 
-// enter takes a slot if it returns dialFirst.
+// enter decides how to handle a SYN for the gate's target, so that a SYN flood cannot fill the target with half-open
+// connections. If one of the maxHalfOpen slots is free, it takes it and returns dialFirst; the caller must release
+// the slot. If all are taken but the target is known to listen, it returns answerFirst. Otherwise it waits, and
+// returns ignore after dialTimeout or if too many SYNs are waiting.
 func (g *gate) enter() order {
 	const poll = 50 * time.Millisecond
 	defer g.waiting.Add(-1)
@@ -124,6 +127,9 @@ func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortag
 	return f
 }
 
+// handle serves a new TCP connection from a proxy, starting at its SYN. It finds the target behind the alias,
+// performs the handshakes with client and target in the order that gate.enter chooses, and starts a relay. An
+// unpublished target or a failed dial resets the client. If too many handshakes are pending, the SYN is dropped.
 func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 	destination, ok := f.find(flowOf(request.ID()).alias)
 	if !ok {
@@ -260,7 +266,8 @@ func (f *tcpForwarder) releaseGate(target netip.AddrPort, g *gate) {
 	}
 }
 
-// answer completes a request, and returns nil if the client does not finish its handshake.
+// answer sends the SYN-ACK for a client's SYN, and returns the established connection. It returns nil if the client
+// does not finish the handshake in time, or if newer handshakes displace it during a SYN flood.
 func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queue) tcpip.Endpoint {
 	defer request.Complete(false)
 	id := request.ID()
@@ -296,7 +303,8 @@ func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queu
 	return client
 }
 
-// dial returns a connection that needs completeHandshake, and counts it in f.open.
+// dial connects to a target, but holds back the final ACK until completeHandshake. It counts the socket in f.open,
+// and records whether the target answered, to detect a connector that is cut off from all targets.
 func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
 	f.open.Add(1)
 	f.silence.attempted(time.Now())

@@ -76,6 +76,9 @@ func newUDPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortag
 	return u
 }
 
+// handle receives a UDP datagram from the tunnel, and forwards it to the target behind its alias. If the alias is
+// not published yet, a limited number of datagrams wait in the background. It always returns true, which tells the
+// stack that the packet is handled.
 func (u *udpForwarder) handle(endpoints stack.TransportEndpointID, packet *stack.PacketBuffer) bool {
 	payload := packet.Data().AsRange().ToSlice()
 	// Clients share the proxy's address, so reassembly can mix up their fragments.
@@ -99,6 +102,8 @@ func (u *udpForwarder) handle(endpoints stack.TransportEndpointID, packet *stack
 	return true
 }
 
+// forwardLater handles a datagram that arrived before the connector learned of its target. It waits briefly for the
+// target, and otherwise answers "port unreachable".
 func (u *udpForwarder) forwardLater(id flowID, payload []byte) {
 	defer func() { <-u.early }()
 	target, ok := u.targets.await(context.Background(), lb.UDP, id.alias)
@@ -110,7 +115,8 @@ func (u *udpForwarder) forwardLater(id flowID, payload []byte) {
 	u.forward(id, target, payload)
 }
 
-// forward does not wait for room in the socket, which would stall the whole tunnel.
+// forward sends a datagram to the target through its flow's socket. If the socket's buffer is full, it drops the
+// datagram, because waiting would stall the whole tunnel.
 func (u *udpForwarder) forward(id flowID, target destination, payload []byte) {
 	f, err := u.open(id, target)
 	if err != nil {
@@ -129,6 +135,8 @@ func (u *udpForwarder) forward(id flowID, target destination, payload []byte) {
 	}
 }
 
+// open returns the flow for a datagram. Each flow has its own socket to the target, so that replies reach the right
+// client. It creates one if the flow is new or the alias now has another target, and evicts a flow at the limit.
 func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -157,7 +165,8 @@ func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 	return f, nil
 }
 
-// makeRoom ends the least recently used flow of a heavier Service, or else of the newcomer.
+// makeRoom evicts one flow from a full table: the least recently used flow of a Service that holds more than the
+// newcomer, or else of the newcomer's own Service. The caller must hold u.mu.
 func (u *udpForwarder) makeRoom(newcomer holder) {
 	path := newcomer.path()
 	loser := u.tracker.Payer(0, path...).Oldest()
@@ -205,6 +214,8 @@ func (u *udpForwarder) close() {
 	u.flows = nil
 }
 
+// relayReplies sends the target's datagrams back through the tunnel, with the alias as their source, until the
+// flow's socket is closed.
 func (u *udpForwarder) relayReplies(f *flow) {
 	raw, err := f.conn.SyscallConn()
 	if err != nil {
@@ -231,7 +242,8 @@ func (u *udpForwarder) relayReplies(f *flow) {
 	}
 }
 
-// refuse sends "port unreachable". It quotes the alias on lane 0, as the proxy's conntrack knows it.
+// refuse tells the client with an ICMP "port unreachable" that the target is unpublished or does not listen. The
+// error quotes the alias on lane 0, because the proxy's conntrack knows the flow by that address.
 func (u *udpForwarder) refuse(id flowID) {
 	quoted := udpPacket(id.proxy, netip.AddrPortFrom(tunneladdr.OnLane(id.alias.Addr(), 0), id.alias.Port()), nil)
 	message := append(make([]byte, header.ICMPv4MinimumSize), quoted...)

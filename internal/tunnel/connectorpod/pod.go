@@ -1,4 +1,6 @@
 // Package connectorpod runs a connector from the Secret and the ConfigMaps that the agent writes.
+//
+// It is the link between Kubernetes and package connector, and needs no access to the hub. Start at Pod.Run.
 package connectorpod
 
 import (
@@ -80,6 +82,8 @@ func (p *Pod) Run(ctx context.Context, core cache.Getter) error {
 	return p.Connector.Run(serving)
 }
 
+// follow watches the Secret with the keys and proxies, and the ConfigMaps with the aliases, and applies each change
+// to the connector until ctx ends. It retries a Secret that it could not apply.
 func (p *Pod) follow(ctx context.Context, core cache.Getter) {
 	changed := make(chan struct{}, 1)
 	signal := func(any) { wake.Signal(changed) }
@@ -124,6 +128,8 @@ func (p *Pod) follow(ctx context.Context, core cache.Getter) {
 	}
 }
 
+// configure applies the data of the connectors' Secret if it has changed. It waits until the hub has accepted the
+// key, because the proxies would refuse an unknown one. It records the first usable configuration for NotReady.
 func (p *Pod) configure(data map[string][]byte) error {
 	state, err := connectorstate.Decode(data)
 	if err != nil {

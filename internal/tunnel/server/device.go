@@ -32,7 +32,8 @@ type kernelDevice struct {
 	client *wgctrl.Client
 }
 
-// openKernel creates or adopts an interface, and returns its peers.
+// openKernel creates the kernel's WireGuard interface, or reuses the one that an earlier process left. It returns
+// the existing peers, so that their tunnels survive a restart of the proxy.
 func openKernel(name string) (device, []wgtypes.Peer, error) {
 	if err := deleteLink(name, "tuntap"); err != nil {
 		return nil, nil, err
@@ -106,6 +107,7 @@ func openUserspace(name string, logger *slog.Logger) (device, error) {
 	return d, nil
 }
 
+// attachTUN binds fd to the named TUN interface, which it creates if necessary, and makes the interface outlive fd.
 func attachTUN(fd int, name string) error {
 	request, err := unix.NewIfreq(name)
 	if err != nil {
@@ -129,6 +131,7 @@ type gatedTUN struct {
 
 func (*gatedTUN) MTU() (int, error) { return tunnel.MTU, nil }
 
+// Write delivers decrypted packets to the host. It notes which connectors have sent ping replies, for Read.
 func (t *gatedTUN) Write(packets [][]byte, offset int) (int, error) {
 	for _, packet := range packets {
 		if source, _ := addressesOf(packet[offset:]); tunneladdr.IndexOf(source) < ping.Slots {
@@ -141,6 +144,8 @@ func (t *gatedTUN) Write(packets [][]byte, offset int) (int, error) {
 	return t.Device.Write(packets, offset)
 }
 
+// Read returns the host's packets for wireguard-go to encrypt. It drops those for a connector or tenant that has
+// sent no ping reply recently, because wireguard-go would queue them while it waits for a handshake.
 func (t *gatedTUN) Read(packets [][]byte, sizes []int, offset int) (int, error) {
 	const absentAfter = 15 * time.Second
 	n, err := t.Device.Read(packets, sizes, offset)

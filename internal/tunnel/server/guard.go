@@ -17,6 +17,8 @@ type guard struct {
 	exists bool
 }
 
+// ensure creates the guard table once. Its rules keep tenants from opening connections to the host, and other
+// traffic from entering the tunnel, even if another program deletes the tunnel's main table.
 func (g *guard) ensure(device string, families []family) error {
 	if g.exists {
 		return nil

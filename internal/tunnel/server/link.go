@@ -99,7 +99,9 @@ func sources(name string, config tunnel.ServerConfig) []netip.Addr {
 	return []netip.Addr{address, tunneladdr.IPv6(address)}
 }
 
-// configureLink is idempotent. The addresses on the two lanes exist only in conntrack.
+// configureLink prepares the WireGuard interface for traffic: it sets the ingress filter, MTU, local addresses and
+// routes to the alias range, and removes outdated addresses and routes. It is idempotent. The proxy's addresses on
+// the two lanes are not assigned to the interface; they exist only as NAT translations.
 func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 	if err := attachFilter(link, config.Address); err != nil {
 		return err

@@ -115,7 +115,10 @@ func newRules(name string, groups []uint32) *rules {
 	}
 }
 
-// chains refers to the device by name, so that the rules can precede it.
+// chains returns the rules of the tunnel's table, which have two jobs. They isolate: a tenant can send only replies,
+// and only load balancers and permitted local processes can send to aliases. They also keep each connection on one
+// connector: source NAT gives it the proxy's address on the selected lane, and that address sets the lane bit in the
+// destination of every packet. The rules refer to the device by name, so they can be written before it exists.
 func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 	const loopbackIndex = 1
 	name := interfaceName(r.table.Name)
@@ -197,7 +200,8 @@ func notBroadcast(f family) nft.Rule {
 	return f.Destination().IsNot(255, 255, 255, 255)
 }
 
-// readLanes returns the blocks for which the kernel selects lane 1.
+// readLanes returns the tenants' blocks for which the table in the kernel selects lane 1. A restarted proxy reads
+// them to keep using the same connectors.
 func (r *rules) readLanes() (map[netip.Prefix]int, error) {
 	elements, err := r.conn.Elements(r.table, r.families[0].secondLane)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
@@ -234,6 +238,7 @@ func (r *rules) replace(config tunnel.ServerConfig, lanes map[netip.Prefix]int) 
 	return nil
 }
 
+// elements returns the contents of the table's sets for the given selected lane of each tenant's block.
 func (r *rules) elements(lanes map[netip.Prefix]int) map[*nft.Set][]nft.Element {
 	elements := map[*nft.Set][]nft.Element{}
 	for block, lane := range lanes {
@@ -248,7 +253,8 @@ func (r *rules) elements(lanes map[netip.Prefix]int) map[*nft.Set][]nft.Element 
 	return elements
 }
 
-// update writes the blocks that have changed.
+// update changes only the set elements of the tenants that were added or removed, or that have switched to the other
+// connector. lanes has the selected lane of every block.
 func (r *rules) update(lanes map[netip.Prefix]int) error {
 	removed, added := difference(r.lanes, lanes), difference(lanes, r.lanes)
 	if len(removed)+len(added) == 0 {
@@ -268,6 +274,7 @@ func (r *rules) update(lanes map[netip.Prefix]int) error {
 	return nil
 }
 
+// difference returns the entries of a that b lacks, or has with another lane.
 func difference(a, b map[netip.Prefix]int) map[netip.Prefix]int {
 	only := map[netip.Prefix]int{}
 	for block, lane := range a {
@@ -308,6 +315,8 @@ func (r *rules) close() {
 	r.guard.close()
 }
 
+// remove deletes the tunnel's tables from the host. It succeeds if there are none, or if the proxy cannot use
+// nftables.
 func (r *rules) remove() error {
 	defer r.close()
 	r.verifier = nil

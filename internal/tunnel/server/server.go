@@ -1,5 +1,7 @@
 // Package server is a proxy's end of the tunnels. It keeps one WireGuard interface and one nftables
 // table, which both outlive the process, and pings the connectors to choose a lane for each tenant.
+//
+// Start at Server.Configure and Server.Run. tenant.go decides on failover, and rules.go isolates the tenants.
 package server
 
 import (
@@ -183,6 +185,9 @@ func (s *Server) setUp() error {
 	return cmp.Or(s.rules.update(s.lanes()), s.listen(), checkRoutes(s.link, *s.config))
 }
 
+// openDevice opens the WireGuard device and rebuilds the tenants' state, at startup or after a failure. It keeps the
+// peers of an earlier process that belong to a current tenant, so that their tunnels stay up, and removes the
+// others. lanes has the selections that the nftables table already makes.
 func (s *Server) openDevice(lanes map[netip.Prefix]int) (err error) {
 	var peers []wgtypes.Peer
 	if s.options.Userspace {
@@ -227,6 +232,8 @@ func (s *Server) adopt(peer wgtypes.Peer) bool {
 	return false
 }
 
+// syncPeers makes the device's private key and peers match the configuration. Removals come first, because a key can
+// move from one tenant to another.
 func (s *Server) syncPeers() error {
 	var removals, additions []wgtypes.PeerConfig
 	for block, t := range s.tenants {
@@ -281,6 +288,8 @@ func (s *Server) lanes() map[netip.Prefix]int {
 	return lanes
 }
 
+// listen opens the UDP socket for pinging connectors, unless it is already open on the right address. Its buffers
+// are large because all tenants share it.
 func (s *Server) listen() error {
 	const bufferSize = 8 << 20
 	address := net.UDPAddrFromAddrPort(netip.AddrPortFrom(localAddress(*s.config), ping.Port))
@@ -304,6 +313,7 @@ func (s *Server) listen() error {
 	return nil
 }
 
+// readReplies passes each connector's ping reply to the tenant whose block it came from, until the socket is closed.
 func (s *Server) readReplies(socket *net.UDPConn) {
 	buffer := make([]byte, ping.MaxReplySize)
 	for {
@@ -348,6 +358,8 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 }
 
+// repair sets the tunnel up again if another program has changed its table or routes, or if the last attempt failed.
+// count numbers Run's ticks: the table is checked in each, and the rest every repairInterval.
 func (s *Server) repair(count int) {
 	due := count%repairInterval == 0
 	switch {
@@ -361,6 +373,7 @@ func (s *Server) repair(count int) {
 	}
 }
 
+// tick runs one round of monitoring: it fails tenants over where necessary, and sends the pings that are due.
 func (s *Server) tick() {
 	if s.socket == nil {
 		return
@@ -381,6 +394,8 @@ func (s *Server) tick() {
 	}
 }
 
+// steer lets each tenant choose its connector from the latest ping results, and writes the changes to WireGuard's
+// routes and to the nftables table. It also notes changes of reachability for Options.Changed.
 func (s *Server) steer() error {
 	var routes []wgtypes.PeerConfig
 	moved := false

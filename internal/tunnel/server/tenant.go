@@ -91,7 +91,9 @@ func (t *tenant) expectReconnection() {
 	}
 }
 
-// setKeys returns the peers to remove and to add. A key that stays keeps its slot.
+// setKeys records the public keys of the tenant's connectors, and returns the WireGuard peers to remove and to add.
+// Each key has a slot, which determines the address at which it is pinged. A key that stays keeps its slot, so that
+// a key rotation does not interrupt the tunnel.
 func (t *tenant) setKeys(keys [tunneladdr.Lanes][]tunnel.Key) (removed, added []wgtypes.PeerConfig) {
 	for i := range t.lanes {
 		l := &t.lanes[i]
@@ -122,7 +124,9 @@ func (t *tenant) setKeys(keys [tunneladdr.Lanes][]tunnel.Key) (removed, added []
 	return removed, added
 }
 
-// adopt takes over a peer of an earlier process. It returns false if the peer does not belong here.
+// adopt restores a connector's state from a WireGuard peer that an earlier proxy process left in the kernel. address
+// is the peer's ping address; adopt returns false if it is not one. A peer that carries its lane and had a recent
+// handshake counts as serving, so that a restart reports no outage.
 func (t *tenant) adopt(peer wgtypes.Peer, address netip.Addr) bool {
 	const sessionLifetime = 3 * time.Minute
 	index, slot := tunneladdr.LaneOf(address), tunneladdr.IndexOf(address)
@@ -141,7 +145,8 @@ func (t *tenant) adopt(peer wgtypes.Peer, address netip.Addr) bool {
 	return true
 }
 
-// tick advances the time, and sends the pings that are due.
+// tick advances the failover timers of both connectors by one tickInterval, and sends the pings that are due. The
+// selected connector is pinged more often than the standby, and the rate rises while an answer is late.
 func (t *tenant) tick(send func(netip.Addr, ping.Request)) {
 	t.ticks++
 	if !t.lanes[0].reachable() && !t.lanes[1].reachable() {
@@ -184,6 +189,9 @@ func (t *tenant) tick(send func(netip.Addr, ping.Request)) {
 	}
 }
 
+// receive updates a connector's state from its ping reply. The source address identifies the connector and the key
+// that it uses. If the other connector is late, an answer shows that the proxy is not at fault, and starts the timer
+// for failing over from it.
 func (t *tenant) receive(from netip.Addr, reply ping.Reply) {
 	index, slot := tunneladdr.LaneOf(from), tunneladdr.IndexOf(from)
 	l, other := &t.lanes[index], &t.lanes[1-index]
@@ -207,7 +215,8 @@ func (t *tenant) receive(from netip.Addr, reply ping.Reply) {
 	l.slot, l.state = slot, reply.State
 }
 
-// limitedTargets returns only addresses of the tenant's own block, whatever its connectors claim.
+// limitedTargets returns the targets that the tenant's reachable connectors report as having lost connections to
+// their limits. The addresses are always in the tenant's own block, so it cannot blame another tenant.
 func (t *tenant) limitedTargets() (targets []netip.AddrPort) {
 	for i := range t.lanes {
 		if !t.lanes[i].reachable() {
@@ -220,8 +229,9 @@ func (t *tenant) limitedTargets() (targets []netip.AddrPort) {
 	return targets
 }
 
-// steer updates the selected lane, and returns the routes that change. A connector also gets the
-// lane of a dead one, so that it resets those TCP connections and continues those UDP flows.
+// steer moves new connections to the standby connector if the selected one has failed or is draining, and returns
+// the WireGuard routes that change. The packets of a dead connector's lane also go to the other one, which resets
+// those TCP connections and continues those UDP flows.
 func (t *tenant) steer() (routes []wgtypes.PeerConfig) {
 	current, standby := &t.lanes[t.selected], &t.lanes[1-t.selected]
 	failed := !current.running() || current.silent()

@@ -1,4 +1,6 @@
 // Package userspace runs wireguard-go in this process, without a control socket.
+//
+// Connectors use it because they have no privileges, and proxies with --wireguard=userspace. Start at New.
 package userspace
 
 import (
@@ -112,6 +114,8 @@ type backlog struct {
 	progress chan struct{}
 }
 
+// wait delays the next read while wireguard-go holds too many packets, which bounds its memory. If no packet leaves
+// for maxWait, it assumes that they were dropped.
 func (b *backlog) wait() {
 	const limit, maxWait = 256, 2 * time.Millisecond
 	for b.packets.Load() > limit {
@@ -153,6 +157,7 @@ type bind struct {
 	handshakes        chan struct{}
 }
 
+// Open opens the UDP sockets, and wraps their receive functions to pause while too many packets await decryption.
 func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
 	receivers, port, err := b.Bind.Open(port)
 	for i, receive := range receivers {
@@ -166,6 +171,8 @@ func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
 	return receivers, port, err
 }
 
+// Send sends encrypted packets to a peer, one by one if the batch fails. It signals Device.Handshakes when a packet
+// suggests a completed handshake, so that a connector notices a proxy's new key at once.
 func (b *bind) Send(packets [][]byte, to conn.Endpoint) error {
 	defer b.outbound.done(len(packets))
 	if len(packets) == 1 {

@@ -77,7 +77,8 @@ type network struct {
 	cluster string
 }
 
-// withDefaults fills empty lists from c. It selects the first suitable subnet of each zone.
+// withDefaults takes the subnets and security groups that the user did not set from the cluster's AWSCluster: the
+// security group for the API load balancer, and the first subnet of each zone that fits the scheme.
 func (n network) withDefaults(c awsCluster, scheme string) network {
 	n.cluster = c.name
 	if id := c.Status.Network.SecurityGroups["apiserver-lb"].ID; id != "" && len(n.securityGroups) == 0 {

@@ -44,6 +44,8 @@ func (s *classicService) validate() error {
 	return provider.Terminal("a Classic Load Balancer does not support %s; remove it, or use an AWSNetworkLoadBalancer", feature)
 }
 
+// observe reads the Classic Load Balancer with its attributes and tags, and keeps them for comparison with the
+// desired state. It builds the ARN, which this API does not return.
 func (s *classicService) observe(ctx context.Context) (*balancer, error) {
 	r, names := s.r, []string{s.r.name}
 	found, err := s.api.DescribeLoadBalancers(ctx, &elbv1.DescribeLoadBalancersInput{LoadBalancerNames: names})
@@ -94,6 +96,8 @@ func (s *classicService) create(ctx context.Context, n network) error {
 	return err
 }
 
+// changes returns the AWS calls that bring the observed Classic Load Balancer to the desired state, without making
+// them. It leaves the attributes of an adopted load balancer, which the provider did not create, unchanged.
 func (s *classicService) changes(n network) ([]change, error) {
 	r, name := s.r, &s.r.name
 	out, err := s.listenerChanges()
@@ -141,7 +145,9 @@ func (s *classicService) changes(n network) ([]change, error) {
 	return out, nil
 }
 
-// listenerChanges never removes a listener from an adopted load balancer.
+// listenerChanges returns the AWS calls that make the listeners match the desired ports. An adopted load balancer,
+// which the provider did not create, may have other users, so its listeners are never removed. A listener of such a
+// load balancer that conflicts with a desired port is an error.
 func (s *classicService) listenerChanges() ([]change, error) {
 	var out []change
 	r, missing := s.r, slices.Clone(s.r.Desired.Ports)
@@ -167,6 +173,8 @@ func errForeignListener(p clusterv1.Port) error {
 	return provider.Terminal("the adopted load balancer's listener on port %d does not forward TCP to port %d with the requested target type; change the LoadBalancer's spec.ports or this object to match, or delete the listener", p.Port, p.TargetPort)
 }
 
+// pools returns the registered EC2 instances with their health, and the functions that add and remove them. There
+// is one pool, because all ports of a Classic Load Balancer share their instances.
 func (s *classicService) pools(ctx context.Context) ([]pool, error) {
 	name := &s.r.name
 	health, err := s.api.DescribeInstanceHealth(ctx, &elbv1.DescribeInstanceHealthInput{LoadBalancerName: name})

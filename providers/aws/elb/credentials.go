@@ -61,8 +61,9 @@ type account struct {
 	partition, id string
 }
 
-// account resolves the credentials of a request. It reads the identities in every call, so changes
-// to their allowed namespaces take effect immediately.
+// account returns the AWS credentials for a request, and the account that they belong to. It caches them to avoid
+// calling STS in every reconcile. It still reads Cluster API's identity objects in every call, so changes to their
+// allowed namespaces take effect immediately.
 func (p *Provider) account(ctx context.Context, r *request) (*account, error) {
 	chain, err := p.config.resolve(ctx, r.Object.GetNamespace(), r.Credentials, 0)
 	if err != nil {
@@ -109,7 +110,9 @@ func optional(s string) *string {
 	return &s
 }
 
-// resolve follows a reference on behalf of an object in namespace. depth counts the roles so far.
+// resolve turns the credential reference of an object in namespace into an access key and the IAM roles to assume
+// with it. The reference names a Secret, or an identity of Cluster API Provider AWS, which must allow the
+// namespace. A role identity refers to a further identity, so resolve recurses; depth counts the roles so far.
 func (c Config) resolve(ctx context.Context, namespace string, from provider.Credentials, depth int) (credentialChain, error) {
 	// Omitting the reference must not bypass the restrictions on the provider's own credentials.
 	ref := contract.CredentialReference{Kind: controllerIdentity, Name: "default"}
@@ -163,8 +166,9 @@ func chainFromSecret(name string, data map[string][]byte) (credentialChain, erro
 	return c, nil
 }
 
-// allows applies the rules of Cluster API Provider AWS: an unset allowedNamespaces allows no
-// namespace, and an empty object allows all. An empty list or selector matches nothing.
+// allows reports whether objects in namespace may use the AWS credentials of an identity. It applies the rules of
+// Cluster API Provider AWS: an unset allowedNamespaces allows no namespace, and an empty object allows all. An
+// empty list or selector matches nothing.
 func (c Config) allows(ctx context.Context, id identity, namespace string) (bool, error) {
 	allowed := id.AllowedNamespaces
 	if allowed == nil {

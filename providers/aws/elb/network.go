@@ -43,6 +43,8 @@ type targetGroup struct {
 	attributes map[string]string
 }
 
+// validate rejects an IP address as the endpoint if spec.staticAddresses cannot provide it, and static addresses
+// that do not fit the scheme (internal or internet-facing).
 func (s *networkService) validate() error {
 	host := s.r.Desired.Endpoint.Host
 	if isIP(host) && !s.r.adopted && !slices.ContainsFunc(s.spec.StaticAddresses, func(a api.StaticAddress) bool {
@@ -58,6 +60,8 @@ func (s *networkService) validate() error {
 	return nil
 }
 
+// observe reads the Network Load Balancer with its listeners, target groups and tags, and keeps them for comparison
+// with the desired state. It returns provider.ErrNotFound if there is none.
 func (s *networkService) observe(ctx context.Context) (*balancer, error) {
 	found, err := s.api.DescribeLoadBalancers(ctx, &elbv2.DescribeLoadBalancersInput{Names: []string{s.r.name}})
 	if awserr.Code(err) == "LoadBalancerNotFound" || err == nil && len(found.LoadBalancers) == 0 {
@@ -100,6 +104,8 @@ func (s *networkService) observe(ctx context.Context) (*balancer, error) {
 	return b, s.observeGroups(ctx, arns, tags)
 }
 
+// observeGroups reads the target groups that the listeners use into s.groups. It reads the attributes only of
+// groups that the provider created, because it never changes those of other groups.
 func (s *networkService) observeGroups(ctx context.Context, arns []string, tags map[string]map[string]string) error {
 	for chunk := range slices.Chunk(arns, maxARNs) {
 		found, err := s.api.DescribeTargetGroups(ctx, &elbv2.DescribeTargetGroupsInput{TargetGroupArns: chunk})
@@ -207,6 +213,8 @@ func (s *networkService) ipAddressType() types.IpAddressType {
 	return cmp.Or(types.IpAddressType(s.spec.IPAddressType), types.IpAddressTypeIpv4)
 }
 
+// changes returns the AWS calls that bring the observed Network Load Balancer to the desired state, without making
+// them. It fails for a change that AWS does not allow, such as another address in a subnet.
 func (s *networkService) changes(n network) ([]change, error) {
 	r, arn := s.r, s.lb.LoadBalancerArn
 	out, err := s.listenerChanges()
@@ -242,7 +250,12 @@ func (s *networkService) changes(n network) ([]change, error) {
 	return out, nil
 }
 
-// listenerChanges keeps the listeners and target groups that an adopted load balancer came with.
+// listenerChanges returns the AWS calls that give each desired port a listener and a target group, and that remove
+// the listeners of other ports.
+//
+// An adopted load balancer, which the provider did not create, keeps the listeners and target groups that it came
+// with. Such a group can serve a desired port only if it matches the port and the user has tagged it for this
+// object. Otherwise, listenerChanges fails.
 func (s *networkService) listenerChanges() ([]change, error) {
 	var out []change
 	r, existing := s.r, map[int32]types.Listener{}
@@ -328,6 +341,8 @@ func (s *networkService) listen(ctx context.Context, p clusterv1.Port, listener 
 	return err
 }
 
+// healthCheck returns the desired health check of a port's target group in the form of an AWS request. An HTTP or
+// HTTPS check accepts the codes 200-399 and the LoadBalancer's additional status codes.
 func (s *networkService) healthCheck(p clusterv1.Port) *elbv2.ModifyTargetGroupInput {
 	h := newHealthCheck(s.r.Desired.HealthCheck, p.TargetPort)
 	in := &elbv2.ModifyTargetGroupInput{
@@ -346,7 +361,8 @@ func (s *networkService) healthCheck(p clusterv1.Port) *elbv2.ModifyTargetGroupI
 	return in
 }
 
-// groupChanges updates the health check, and also the attributes and tags if the provider created g.
+// groupChanges returns the AWS calls that bring target group g, which serves port p, to the desired state. They
+// cover the health check, and also the attributes and tags if the provider created g.
 func (s *networkService) groupChanges(g *targetGroup, p clusterv1.Port) (out []change) {
 	subject := "target group " + aws.ToString(g.TargetGroupName)
 	h := s.healthCheck(p)
@@ -412,6 +428,9 @@ func (s *networkService) adopts(l types.Listener, g *targetGroup) bool {
 	})
 }
 
+// pool reads the targets of a target group with their health, and returns them with the functions that register and
+// deregister targets. vpcRanges is called only to register an IP address, because AWS needs an extra parameter for
+// one outside the VPC.
 func (s *networkService) pool(ctx context.Context, g *targetGroup, vpcRanges func() ([]netip.Prefix, error)) (pool, error) {
 	health, err := s.api.DescribeTargetHealth(ctx, &elbv2.DescribeTargetHealthInput{TargetGroupArn: g.TargetGroupArn})
 	if err != nil {
@@ -459,7 +478,9 @@ func (s *networkService) delete(ctx context.Context) error {
 	return err
 }
 
-// cleanUp lists all target groups in the Region, because nothing refers to an unused one.
+// cleanUp deletes the target groups that the provider created for this load balancer and that no listener uses, for
+// example after a port was removed. AWS does not delete them with the listener. cleanUp has to list all groups in
+// the Region, because nothing refers to an unused one.
 func (s *networkService) cleanUp(ctx context.Context) error {
 	var unused []string
 	for pages := elbv2.NewDescribeTargetGroupsPaginator(s.api, &elbv2.DescribeTargetGroupsInput{}); pages.HasMorePages(); {

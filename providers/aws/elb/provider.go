@@ -4,6 +4,9 @@
 // Each call reads the load balancer and compares it with the desired state. Describe reports the
 // differences as drift, and Ensure applies them. Resource names are deterministic and tags are set
 // at creation, so a call that was interrupted at any point can be repeated.
+//
+// Start at Provider.Ensure. A load balancer is adopted if it existed before and the user assigned it to the object.
+// The provider then keeps the listeners that it came with.
 package elb
 
 import (
@@ -137,7 +140,8 @@ func (p *Provider) Describe(ctx context.Context, ref provider.Ref) (_ provider.S
 	return r.describe(ctx)
 }
 
-// Ensure implements provider.Provider.
+// Ensure implements provider.Provider. It creates the AWS load balancer if none exists and no ID is recorded,
+// applies the settings that differ from desired, and deletes target groups that are no longer used.
 func (p *Provider) Ensure(ctx context.Context, desired provider.Desired) (_ provider.State, err error) {
 	defer explain(&err)
 	ref := desired.Ref
@@ -192,7 +196,9 @@ func (p *Provider) Delete(ctx context.Context, ref provider.Ref) (err error) {
 	return r.service.delete(ctx)
 }
 
-// find reads the load balancer into r.lb, and checks that the object may manage it.
+// find reads the load balancer into r.lb, and checks that the Kubernetes object may manage it. The provider must
+// have created it for that object, or the user must have tagged it with the object's name. Otherwise, anyone who
+// can set spec.id could take over any load balancer in the account.
 func (r *request) find(ctx context.Context) error {
 	lb, err := r.service.observe(ctx)
 	switch {
@@ -211,6 +217,8 @@ func (r *request) find(ctx context.Context) error {
 // awsHostname matches the DNS names that AWS assigns to load balancers.
 var awsHostname = regexp.MustCompile(`(?i)\.elb\.([a-z0-9-]+\.)?amazonaws\.com(\.cn)?$`)
 
+// create creates the load balancer and reads it into r.lb. It refuses an endpoint that is a DNS name assigned by
+// AWS, because the new load balancer would get another name and clients would not reach it.
 func (r *request) create(ctx context.Context) error {
 	if host := r.Desired.Endpoint.Host; awsHostname.MatchString(host) {
 		return provider.Terminal("the endpoint %s belongs to another or a deleted load balancer, and a new one would get a different name; adopt the load balancer with spec.id, or use an endpoint in your own DNS zone", host)
@@ -245,6 +253,8 @@ func (r *request) plan(ctx context.Context) ([]change, error) {
 	return r.service.changes(n)
 }
 
+// describe reads the load balancer and the health of its targets from AWS. If the request has a desired state, it
+// also reports the endpoint, and lists the settings that differ in State.Drift.
 func (r *request) describe(ctx context.Context) (provider.State, error) {
 	before := r.http.calls
 	if err := r.find(ctx); err != nil {

@@ -65,6 +65,9 @@ func (c *countingClient) Do(req *http.Request) (*http.Response, error) {
 	return c.next.Do(req)
 }
 
+// newRequest prepares one Provider call. It determines the load balancer's name, Region and credentials, and
+// selects the API for a Network or a Classic Load Balancer. It returns provider.ErrNotFound if the ID is not the
+// ARN of that type of load balancer.
 func (p *Provider) newRequest(ctx context.Context, ref provider.Ref) (*request, error) {
 	r := &request{Ref: ref, config: p.config, aws: p.config.AWS.Copy(), name: "fairlead-" + hash(20, ref.Owner)}
 	nlb, isNetwork := ref.Object.(*api.AWSNetworkLoadBalancer)

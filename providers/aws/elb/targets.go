@@ -25,8 +25,9 @@ type registration struct {
 	deregister func(context.Context) error
 }
 
-// readTargets returns the pools, and the addresses of their instances by ID. It fails if adoption is
-// rejected, so that existing targets are neither removed nor reported as gone.
+// readTargets returns the registered targets of each pool (a target group or a Classic Load Balancer), and the IP
+// addresses of those that are EC2 instances, by instance ID. It fails if the provider cannot use the listeners of
+// an adopted load balancer, so that its existing targets are neither removed nor reported as gone.
 func (r *request) readTargets(ctx context.Context) ([]pool, map[string]string, error) {
 	if r.adopted && r.Desired != nil {
 		if _, err := r.service.listenerChanges(); err != nil {
@@ -55,8 +56,9 @@ func (t registration) address(instances map[string]string) string {
 	return cmp.Or(instances[t.id], t.id)
 }
 
-// targetStates merges the pools. A target is active only if it is healthy in all of them, and
-// draining only if it receives new connections in none.
+// targetStates returns one state for each target address, although AWS tracks a target separately in the target
+// group (pool) of each port. A target is active only if it is healthy in all pools, and draining only if it
+// receives new connections in none. instances maps EC2 instance IDs to addresses.
 func targetStates(pools []pool, instances map[string]string) []provider.TargetState {
 	serving := map[string][]provider.TargetHealth{}
 	for _, p := range pools {
@@ -127,6 +129,8 @@ func (p *Provider) SetTargets(ctx context.Context, ref provider.Ref, targets []p
 	return err
 }
 
+// register adds the targets with the given IP addresses to p. If p takes EC2 instances, it looks up their IDs
+// first. It continues after a target fails, and returns the first error.
 func (r *request) register(ctx context.Context, p pool, addresses []string) (err error) {
 	ids := map[string]string{}
 	if p.instances {

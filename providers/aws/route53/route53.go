@@ -1,5 +1,8 @@
 // Package route53 publishes records in an Amazon Route 53 hosted zone. It does not depend on
 // Kubernetes.
+//
+// The AWS provider uses it for DNSRecords, and fairlead-bootstrap for the names of a cluster's API. Start at
+// Publisher.
 package route53
 
 import (

@@ -1,5 +1,7 @@
 // Package channel connects the controller in the hub to the HAProxy hosts. It carries the provider
 // webhook protocol over TLS, and both sides must present a certificate from the same CA.
+//
+// Start at Options for the controller's side, and at Serve for the host's.
 package channel
 
 import (
@@ -164,7 +166,8 @@ func (c client) Delete(ctx context.Context, ref provider.Ref) error {
 	return explain(err)
 }
 
-// hostOf returns the object's host, or a group if it has several.
+// hostOf returns a Provider that forwards calls over mutual TLS to the HAProxy host in an HAProxyLoadBalancer's
+// spec.url. With spec.additionalURLs, it returns a group, which calls all of the hosts.
 func (c client) hostOf(ref provider.Ref) (provider.Provider, error) {
 	object, ok := ref.Object.(*api.HAProxyLoadBalancer)
 	if !ok {

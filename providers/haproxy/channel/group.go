@@ -96,6 +96,8 @@ func errorsByURL(replies []reply) map[string]error {
 	return out
 }
 
+// Describe returns the merged state of the load balancer if at least one HAProxy host reports it. Before the load
+// balancer has an ID, one host's ErrNotFound is enough, so that an unreachable host does not block its creation.
 func (g group) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
 	replies := g.callAll(ctx, func(ctx context.Context, m member) (provider.State, error) {
 		return m.Describe(ctx, ref)
@@ -112,6 +114,8 @@ func (g group) Describe(ctx context.Context, ref provider.Ref) (provider.State, 
 	return provider.State{}, err
 }
 
+// Ensure creates or updates the load balancer on all HAProxy hosts, and succeeds if one of them applies the change.
+// It records the errors of the others, so that they are reported as drift and the controller retries.
 func (g group) Ensure(ctx context.Context, desired provider.Desired) (provider.State, error) {
 	if _, err := netip.ParseAddr(cmp.Or(desired.Address, desired.Endpoint.Host)); err != nil {
 		return provider.State{}, provider.Terminal("a load balancer with spec.additionalURLs needs the same address on all hosts; " +
@@ -149,8 +153,9 @@ func (g group) SetTargets(ctx context.Context, ref provider.Ref, targets []provi
 	return cmp.Or(commonError(replies), refusal)
 }
 
-// admit returns the targets that are on none of the hosts. refusal describes the first of the others,
-// or is nil. A host cannot decide this, because it knows only its own addresses.
+// admit filters out targets whose address belongs to one of the group's HAProxy hosts, because such a target could
+// expose that host's daemons or form a loop. A host cannot check this alone, because it knows only its own
+// addresses. refusal is the error for the first such target, or nil.
 func (g group) admit(targets []provider.Target) (admitted []provider.Target, refusal error) {
 	hosts := map[string]string{}
 	for _, m := range g.members {
@@ -181,7 +186,9 @@ func (g group) Delete(ctx context.Context, ref provider.Ref) error {
 	}))
 }
 
-// merge combines the states of the hosts, of which at least one must have succeeded.
+// merge combines the replies of the HAProxy hosts into the one state that the controller expects. At least one must
+// have succeeded. Hosts that failed, now or in the last change, are listed in Drift so that the controller retries.
+// Partial is set if a host did not apply the last settings.
 func (g group) merge(replies []reply) provider.State {
 	partial := slices.ContainsFunc(replies, func(r reply) bool { return g.backlog.settings[r.url] != nil })
 	first := slices.IndexFunc(replies, reply.serves)
@@ -213,6 +220,9 @@ func (g group) merge(replies []reply) provider.State {
 	return out
 }
 
+// mergeTargets returns one state for each target from the replies of the HAProxy hosts that serve the load
+// balancer. It marks all targets as Partial if one of those hosts failed the last SetTargets, because its weights
+// may be outdated.
 func (g group) mergeTargets(replies []reply) []provider.TargetState {
 	byAddress := map[string][]provider.TargetState{}
 	var serving int

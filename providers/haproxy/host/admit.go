@@ -61,8 +61,9 @@ func (h *Host) refusedAddresses(own []netip.Addr) []string {
 	return out
 }
 
-// admit returns the targets that b may have, given the machine's own addresses. refusal describes
-// the first of the others, or is nil. Targets that b already has take precedence over new ones.
+// admit filters the requested targets of b, to protect the host and its other load balancers. It drops the
+// addresses that allowsTarget refuses, given the machine's own addresses, and new targets that would exceed
+// maxServers. refusal is the error for the first dropped target, or nil.
 func (h *Host) admit(b *balancer, targets []target, own []netip.Addr) (admitted []target, refusal error) {
 	current := map[string]bool{}
 	for _, t := range b.Targets {

@@ -110,7 +110,8 @@ func (b *balancer) frontend(p port) string {
 	return fmt.Sprintf("%s-%x", b.backend(p), sum[:6])
 }
 
-// settingsOf converts everything but the address. The result is safe to write into a configuration.
+// settingsOf validates the desired state and converts it to the settings for HAProxy's configuration file. It
+// leaves the address unset for chooseAddress. The result is safe to write into a configuration.
 func settingsOf(desired provider.Desired) (settings, error) {
 	s := settings{
 		ClientAffinity: desired.ClientAffinity,
@@ -134,6 +135,7 @@ func settingsOf(desired provider.Desired) (settings, error) {
 	return s, nil
 }
 
+// checkOf applies the defaults to a LoadBalancer's health check. Without one, targets get a TCP check.
 func checkOf(h *clusterv1.HealthCheck) check {
 	if h == nil {
 		return check{Type: clusterv1.HealthCheckTCP, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 2}

@@ -6,6 +6,9 @@
 // open connections. No other file, frontend or backend is modified.
 //
 // Source ranges fail closed: while HAProxy cannot load narrower ones, the load balancer has no servers.
+//
+// A reload starts a new HAProxy worker process. The old workers keep running until their connections end. Start
+// reading at Host.Ensure and Host.SetTargets.
 package host
 
 import (
@@ -88,6 +91,8 @@ func (h *Host) Describe(ctx context.Context, ref provider.Ref) (provider.State, 
 	return h.describe(ctx, b)
 }
 
+// describe reports the state of b in the running HAProxy. While a target drains, it also asks the old worker
+// processes from before a reload, because they may still have connections to that target.
 func (h *Host) describe(ctx context.Context, b *balancer) (provider.State, error) {
 	workers, current, err := h.observe(ctx, b.ID)
 	if err != nil {
@@ -139,6 +144,9 @@ func (h *Host) Ensure(ctx context.Context, desired provider.Desired) (provider.S
 	return state, err
 }
 
+// ensure creates or updates a load balancer's file and makes HAProxy load it. For an existing load balancer, it
+// saves narrower source ranges first and enforces them afterward, so that refused clients lose access even if the
+// rest of the change fails. The caller must hold h.mu.
 func (h *Host) ensure(ctx context.Context, desired provider.Desired) (*balancer, error) {
 	id := idOf(desired.Ref)
 	previous, err := h.read(id)
@@ -164,7 +172,8 @@ func (h *Host) ensure(ctx context.Context, desired provider.Desired) (*balancer,
 	return next, errors.Join(applyErr, h.enforceSourceRanges(ctx, id))
 }
 
-// apply completes next, which has only its settings, and makes HAProxy run it. previous may be nil.
+// apply makes HAProxy run the load balancer next, after choosing its address and copying the targets of previous,
+// which is nil for a new load balancer. It reloads HAProxy only if HAProxy does not run these settings yet.
 func (h *Host) apply(ctx context.Context, desired provider.Desired, next, previous *balancer) error {
 	var err error
 	next.Settings.Address, err = h.chooseAddress(desired, next.Settings.Ports, previous)
@@ -294,7 +303,9 @@ func (h *Host) SetTargets(ctx context.Context, ref provider.Ref, targets []provi
 	})
 }
 
-// syncServers makes the servers in HAProxy match the targets of b, or removes all if b must close.
+// syncServers adds, updates and removes HAProxy's servers through the runtime API, without a reload, until they
+// match the targets of b. If HAProxy has not loaded b's narrower source ranges yet, syncServers removes all servers
+// instead, so that refused clients cannot get through.
 func (h *Host) syncServers(ctx context.Context, b *balancer) error {
 	workers, running, err := h.observe(ctx, b.ID)
 	if err != nil {
@@ -317,6 +328,8 @@ func (h *Host) syncServers(ctx context.Context, b *balancer) error {
 	return cmp.Or(errs...)
 }
 
+// removeServer deletes a server from a running HAProxy worker. HAProxy requires that the server is in maintenance
+// and has no connections, so removeServer disables it and closes them first.
 func (h *Host) removeServer(ctx context.Context, worker string, server row) error {
 	for _, command := range []string{"set server " + server.path() + " state maint", "shutdown sessions server " + server.path()} {
 		if err := h.master.change(ctx, worker, command); err != nil {
@@ -333,7 +346,8 @@ func (h *Host) removeServer(ctx context.Context, worker string, server row) erro
 	return cmp.Or(refused, err)
 }
 
-// closeOldSessions closes the connections that old workers have to former targets of b.
+// closeOldSessions closes the connections to removed targets of b in HAProxy's old worker processes. Those keep the
+// connections from before a reload, so removing a server from the current worker does not end them.
 func (h *Host) closeOldSessions(ctx context.Context, workers processes, b *balancer) error {
 	for _, worker := range workers.old {
 		rows, err := h.master.oldRows(ctx, worker, sectionPrefix(b.ID))
@@ -421,7 +435,8 @@ func (h *Host) write(b *balancer) error {
 	return os.Rename(staged, h.path(b.ID))
 }
 
-// stage writes b to a file that HAProxy ignores, and returns its path.
+// stage writes the configuration of b to a hidden file that HAProxy ignores, and returns its path. The caller can
+// check the file and then rename it, so HAProxy never loads a partial one.
 func (h *Host) stage(b *balancer) (string, error) {
 	text, err := b.render()
 	if err != nil {

@@ -14,7 +14,9 @@ import (
 // maxFallbackAttempts limits the search of Options.FallbackAddresses.
 const maxFallbackAttempts = 1024
 
-// chooseAddress returns the address for a load balancer. previous is nil if it is new.
+// chooseAddress returns the IP address on which a load balancer listens. An allocated address or an IP address in
+// the endpoint comes first, and must be in the ranges that this host allows. Without either, the load balancer
+// keeps its previous address, or gets one of FallbackAddresses. previous is nil if it is new.
 func (h *Host) chooseAddress(desired provider.Desired, ports []port, previous *balancer) (netip.Addr, error) {
 	endpoint, _ := netip.ParseAddr(desired.Endpoint.Host) // It may be empty or a DNS name.
 	allocated, err := netip.ParseAddr(desired.Address)

@@ -107,6 +107,8 @@ func (m master) processes(ctx context.Context) (processes, error) {
 	return parseProcesses(answer)
 }
 
+// parseProcesses reads HAProxy's answer to "show proc": the number of reloads, the PID of the current worker, and
+// the PIDs of the old workers that still serve connections from before a reload.
 func parseProcesses(answer string) (processes, error) {
 	var out processes
 	heading := ""
@@ -159,6 +161,8 @@ func (m master) oldRows(ctx context.Context, worker, prefix string) ([]row, erro
 	return rows, cmp.Or(failure, err)
 }
 
+// parseRows reads HAProxy's CSV answer to "show stat", and returns the frontends and servers of the sections whose
+// names start with prefix. It omits the summary row of each backend.
 func parseRows(answer, prefix string) ([]row, error) {
 	if !strings.HasPrefix(answer, "# pxname,") {
 		return nil, fmt.Errorf("HAProxy did not show its statistics, perhaps because it is reloading: %.200q", answer)

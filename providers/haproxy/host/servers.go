@@ -22,6 +22,8 @@ func (r row) matches(t target) bool {
 	return r.weight == t.Weight && !r.inMaintenance() && !drainedByHand
 }
 
+// health converts the status of an HAProxy server to a target's health. A server that is in maintenance, has not
+// been checked yet, or has passed only some of the required checks counts as being added, not as unhealthy.
 func (r row) health() provider.TargetHealth {
 	switch {
 	case r.inMaintenance():
@@ -118,8 +120,9 @@ func restoreHealth(before, after []row) []string {
 	return out
 }
 
-// state describes b from the rows of the current worker and of the old workers. Only draining
-// targets get a connection count, so old may be empty if there are none.
+// state builds the status that the controller sees for b from HAProxy's statistics. current holds the rows of the
+// current worker process, and old those of the workers from before a reload. Only draining targets get a connection
+// count, so old may be empty if there are none. Servers that are not targets of b are reported too.
 func (b *balancer) state(current, old []row) provider.State {
 	out := provider.State{
 		ID:       b.ID,
@@ -159,7 +162,9 @@ func (b *balancer) state(current, old []row) provider.State {
 	return out
 }
 
-// targetState combines the servers of a target. It is active only if it is healthy on every port.
+// targetState returns the health of a target, which has one HAProxy server for each port. It is active only if it
+// is healthy on every port. It is Partial if a server is missing, disabled or has another weight. running holds the
+// servers by "backend/server".
 func (b *balancer) targetState(t target, running map[string]row) provider.TargetState {
 	state := provider.TargetState{Address: t.Address, Health: provider.TargetActive}
 	for _, p := range b.Settings.Ports {

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// admitsMoreThan reports whether s may admit a client that ranges refuse. No ranges admit all clients.
+// admitsMoreThan reports whether replacing the source ranges of s with ranges may take access away from a client.
+// Such a change must be enforced even if HAProxy cannot reload. An empty list admits all clients.
 func (s *settings) admitsMoreThan(ranges []netip.Prefix) bool {
 	if len(ranges) == 0 {
 		return false
@@ -26,11 +27,16 @@ func (s *settings) admitsMoreThan(ranges []netip.Prefix) bool {
 	return false
 }
 
-// mustClose reports whether a worker, of which rows lists the sections of b, admits more clients than b.
+// mustClose reports whether b must serve no clients, because its source ranges were narrowed and HAProxy still
+// runs a configuration that admits more. rows holds what the running worker reports for b.
 func (b *balancer) mustClose(rows []row) bool { return b.Narrowed && !b.isLoaded(rows) }
 
-// narrow puts ranges into b and its file, if they refuse a client that b admits. It runs before the
-// rest of a change, so that HAProxy cannot restart with the previous ranges if that fails.
+// narrow saves new source ranges in b and its file if they refuse a client that b still admits. Otherwise it
+// does nothing.
+//
+// It runs before the rest of a change, which can fail, for example because of an invalid port. Without this
+// step, the file would keep the previous ranges, and a restarted HAProxy would admit the refused clients. If
+// the file cannot be written, narrow stops the load balancer from serving any client.
 func (h *Host) narrow(ctx context.Context, b *balancer, ranges []netip.Prefix) error {
 	if !b.Settings.admitsMoreThan(ranges) {
 		return nil
@@ -65,7 +71,8 @@ func (h *Host) enforceSourceRanges(ctx context.Context, id string) error {
 	return h.closeRefusedSessions(ctx, b)
 }
 
-// closeRefusedSessions closes the connections that old workers have from clients that b refuses.
+// closeRefusedSessions closes the connections of clients outside b's source ranges. A reload applies new ranges
+// only to new connections, because HAProxy's old worker processes keep the open ones.
 func (h *Host) closeRefusedSessions(ctx context.Context, b *balancer) error {
 	workers, err := h.master.processes(ctx)
 	if err != nil {

@@ -2,6 +2,8 @@
 //
 // A public IPv4 address is an Elastic IP. Every other address is an explicit subnet CIDR
 // reservation, from which AWS assigns an address only to a resource that asks for it.
+//
+// The addresses are for a new cluster's API. Start at Connect and cloud.Find.
 package aws
 
 import (
@@ -61,6 +63,8 @@ func Route53(ctx context.Context, c *cluster.Cluster, hostedZoneID, roleARN, ext
 	return route53.New(cfg, route53.Zone{HostedZoneID: hostedZoneID, RoleARN: roleARN, ExternalID: externalID}), nil
 }
 
+// loadConfig returns the SDK's configuration, with the access key from the OpenShift install directory if there is
+// one. It retrieves the credentials once, so that their absence is reported with a fix.
 func loadConfig(ctx context.Context, c *cluster.Cluster) (cfg aws.Config, err error) {
 	secret, err := c.Credentials("aws_access_key_id", "aws_secret_access_key")
 	if err != nil {
@@ -83,8 +87,12 @@ func isElastic(a address.Address) bool {
 	return a.Slot == address.Slot{Scope: address.Public, Family: corev1.IPv4Protocol}
 }
 
-// Find keeps the order of DescribeSubnets, because the cloud controller manager pairs the addresses
-// in its annotations with the subnets in that order.
+// Find implements address.Cloud. A Network Load Balancer has an address in each of its subnets, so Find returns one
+// entry for each subnet: the existing reservation, or a placeholder for Create. Unusable subnets and surplus
+// reservations are returned with a Problem.
+//
+// Find keeps the order of DescribeSubnets, because the cloud controller manager pairs the addresses in its
+// annotations with the subnets in that order.
 func (c *cloud) Find(ctx context.Context, slot address.Address) ([]address.Address, error) {
 	ids, role := c.cluster.AWS.PrivateSubnets, "kubernetes.io/role/internal-elb"
 	if slot.Scope == address.Public {
@@ -147,6 +155,8 @@ func (c *cloud) Find(ctx context.Context, slot address.Address) ([]address.Addre
 	return out, nil
 }
 
+// findElasticIPs returns the existing public IPv4 addresses that are tagged with the name of slot. It also looks up
+// what each is attached to, because an address in use cannot be released.
 func (c *cloud) findElasticIPs(ctx context.Context, slot address.Address, _ []types.Subnet) ([]address.Address, error) {
 	got, err := c.api.DescribeAddresses(ctx, &ec2.DescribeAddressesInput{Filters: filter("tag:Name", slot.Name)})
 	if err != nil {
@@ -174,6 +184,9 @@ func (c *cloud) findElasticIPs(ctx context.Context, slot address.Address, _ []ty
 	return out, nil
 }
 
+// findReservations returns the existing private or IPv6 addresses, which are the subnets' CIDR reservations that
+// are tagged with the name of slot. It also records the network interface that uses each, and sets Problem unless
+// the reservation is explicit and covers one address of the right family.
 func (c *cloud) findReservations(ctx context.Context, slot address.Address, subnets []types.Subnet) ([]address.Address, error) {
 	var out []address.Address
 	for _, s := range subnets {
@@ -211,6 +224,8 @@ func setUser(a *address.Address, i types.NetworkInterface) {
 	a.SetUser(fmt.Sprintf("%s %q", aws.ToString(i.NetworkInterfaceId), description), serviceInterface.MatchString(description))
 }
 
+// Create reserves an address, and sets its IP and ID. A public IPv4 address is an Elastic IP. Any
+// other address, including a public IPv6 one, is a CIDR reservation of one address in the subnet.
 func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 	tags := []types.Tag{{Key: new("Name"), Value: &a.Name}, {Key: new(address.OwnerTag), Value: &c.cluster.InfraID}}
 	if isElastic(*a) {

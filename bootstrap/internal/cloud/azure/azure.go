@@ -2,6 +2,8 @@
 //
 // Azure has no resource that reserves a private address. This package holds one as a frontend of
 // the internal load balancer, which the cloud controller manager then reuses for the Services.
+//
+// The addresses and records are for a new cluster's API. Start at Connector.Connect and Connector.Zone.
 package azure
 
 import (
@@ -117,6 +119,9 @@ func (o Connector) authenticate(
 }
 
 // HasOutbound reports whether the control plane's subnet has a NAT gateway or a default route.
+//
+// "check" asks this for a cluster without a public load balancer, because the internal load balancer takes away the
+// default outbound access of its targets.
 func (c *cloud) HasOutbound(ctx context.Context) (bool, error) {
 	got, err := c.subnets.Get(ctx, c.cluster.Azure.NetworkResourceGroup, c.cluster.Azure.VirtualNetwork, c.cluster.Subnet,
 		&armnetwork.SubnetsClientGetOptions{Expand: new("routeTable")})
@@ -135,6 +140,8 @@ func (c *cloud) HasOutbound(ctx context.Context) (bool, error) {
 	}), nil
 }
 
+// Find implements address.Cloud. A public address is a public IP resource, and a private one is a frontend of the
+// cluster's internal load balancer. A missing address is returned unchanged.
 func (c *cloud) Find(ctx context.Context, a address.Address) ([]address.Address, error) {
 	find := c.findPrivate
 	if a.Scope == address.Public {
@@ -149,6 +156,8 @@ func (c *cloud) Find(ctx context.Context, a address.Address) ([]address.Address,
 	return []address.Address{a}, nil
 }
 
+// findPublic fills in a from the public IP resource of the same name. It sets Problem if the API's Service could
+// not use the address, because another resource has it or its SKU is not Standard.
 func (c *cloud) findPublic(ctx context.Context, a *address.Address) error {
 	got, err := c.ips.Get(ctx, c.group, a.Name, nil)
 	if err != nil {
@@ -170,6 +179,9 @@ func (c *cloud) findPublic(ctx context.Context, a *address.Address) error {
 	return nil
 }
 
+// findPrivate fills in a from the internal load balancer's frontend of the same name, if there is one. The frontend
+// counts as created by this tool if it has the marker NAT rule (see pinPort), and as in use if it has any other
+// rule.
 func (c *cloud) findPrivate(ctx context.Context, a *address.Address) error {
 	lb, err := c.getInternal(ctx)
 	if err != nil {
@@ -217,7 +229,9 @@ func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 	return err
 }
 
-// createPrivate lets Azure choose a free address, which cannot race, and then makes it static.
+// createPrivate reserves a private address by adding a frontend to the internal load balancer, which it creates if
+// necessary. Azure has no separate resource for such an address. The frontend is dynamic at first, so that Azure
+// chooses a free address without a race, and a second update makes it static.
 func (c *cloud) createPrivate(ctx context.Context, a *address.Address) error {
 	lb, err := c.getInternal(ctx)
 	if notFound(err) {
@@ -256,6 +270,9 @@ func (c *cloud) createPrivate(ctx context.Context, a *address.Address) error {
 	return err
 }
 
+// Delete implements address.Cloud. It releases a private address by removing its frontend and marker NAT rule from
+// the internal load balancer. If this tool created that load balancer and no frontends or load balancing rules
+// remain, Delete removes the load balancer itself.
 func (c *cloud) Delete(ctx context.Context, a address.Address) error {
 	if a.Scope == address.Public {
 		poller, err := c.ips.BeginDelete(ctx, c.group, a.Name, nil)

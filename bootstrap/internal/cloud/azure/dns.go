@@ -86,6 +86,8 @@ func (p *publisher) relative(name string) string {
 	return strings.TrimSuffix(name, "."+p.domain+".")
 }
 
+// Get implements dns.Publisher. It reads a name's address records and the TXT record that names their owner. It
+// remembers their ETags, so that Set fails if another client changes them meanwhile.
 func (p *publisher) Get(ctx context.Context, name string) (dns.Record, error) {
 	if !strings.HasSuffix("."+name, "."+p.domain) {
 		return dns.Record{}, fmt.Errorf("the name is not in the zone %q: correct --azure-dns-zone-id", p.domain)
@@ -130,6 +132,9 @@ func (p *publisher) Set(ctx context.Context, current, desired dns.Record) error 
 	return err
 }
 
+// set replaces the records that Get last read with desired. It refuses a name that has records but no owner record,
+// which is the TXT record that marks the name as managed by Fairlead. The owner record is written first and deleted
+// last, so that another run can finish an interrupted change.
 func (p *publisher) set(ctx context.Context, current, desired dns.Record) error {
 	if current.Owner == "" {
 		if err := p.CheckUnused(ctx, current.Name); err != nil {
@@ -165,6 +170,8 @@ func (p *publisher) set(ctx context.Context, current, desired dns.Record) error 
 	return p.zone.delete(ctx, mark)
 }
 
+// setAddresses writes the wanted address record sets of a name, and deletes the observed ones that are no longer
+// wanted. Both maps are keyed by record type.
 func (p *publisher) setAddresses(ctx context.Context, observed, wanted map[string]recordSet) error {
 	// A CNAME goes first, because no address can be added beside it.
 	for _, kind := range []string{"CNAME", "A", "AAAA"} {

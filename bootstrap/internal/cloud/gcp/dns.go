@@ -51,6 +51,8 @@ func (o Connector) Zone(ctx context.Context, c *cluster.Cluster, project, manage
 	}, nil
 }
 
+// Get implements dns.Publisher. It reads a name's address records and the TXT record that names their owner. It
+// remembers the record sets, because Set must repeat them exactly to delete them.
 func (p *publisher) Get(ctx context.Context, name string) (dns.Record, error) {
 	if !strings.HasSuffix("."+name+".", "."+p.domain) {
 		return dns.Record{}, fmt.Errorf("the name is not in the zone %q: correct --gcp-dns-zone", p.domain)
@@ -94,7 +96,9 @@ func (p *publisher) CheckUnused(_ context.Context, name string) error {
 	return nil
 }
 
-// Set sends one change. Cloud DNS rejects it unless each deletion matches exactly and each addition is new.
+// Set implements dns.Publisher. It replaces the record sets that Get last read with desired in one atomic change,
+// and waits until the change is done. Cloud DNS rejects the change unless each deletion matches exactly and each
+// addition is new, so Set cannot overwrite a concurrent edit.
 func (p *publisher) Set(ctx context.Context, current, desired dns.Record) error {
 	if current.Owner == "" {
 		if err := p.CheckUnused(ctx, current.Name); err != nil {

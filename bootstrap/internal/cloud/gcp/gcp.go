@@ -1,4 +1,5 @@
-// Package gcp reserves regional addresses and writes DNS records on Google Cloud.
+// Package gcp reserves regional addresses and writes DNS records on Google Cloud for a new cluster's API. Start at
+// Connector.Connect for addresses, and at Connector.Zone for DNS.
 package gcp
 
 import (
@@ -72,6 +73,8 @@ func authenticate(ctx context.Context, c *cluster.Cluster, scope string) (oauth2
 	return tokens, nil
 }
 
+// tokenSource uses the service account key from the OpenShift install directory if there is one, and otherwise
+// Application Default Credentials.
 func tokenSource(ctx context.Context, c *cluster.Cluster, scope string) (oauth2.TokenSource, error) {
 	secret, err := c.Credentials(credentialsKey)
 	if err != nil {
@@ -92,6 +95,8 @@ func tokenSource(ctx context.Context, c *cluster.Cluster, scope string) (oauth2.
 	return config.TokenSource(ctx), nil
 }
 
+// Find implements address.Cloud. It looks up the address by name, and sets Problem if the API's Services could not
+// use it, for example because it is in another subnet. A missing address is returned unchanged.
 func (c *cloud) Find(ctx context.Context, a address.Address) ([]address.Address, error) {
 	got, err := c.api.Addresses.Get(c.project, c.region, a.Name).Context(ctx).Do()
 	if e, ok := errors.AsType[*googleapi.Error](err); ok && e.Code == http.StatusNotFound {
@@ -116,6 +121,8 @@ func (c *cloud) Find(ctx context.Context, a address.Address) ([]address.Address,
 	return []address.Address{a}, nil
 }
 
+// Create implements address.Cloud. It reserves an external address, or an internal one that several Services can
+// share, and stores the IP address that GCP chose in a.
 func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 	want := &compute.Address{Name: a.Name, Description: c.marker, AddressType: "EXTERNAL", NetworkTier: "PREMIUM"}
 	if a.Scope == address.Private {

@@ -3,7 +3,8 @@
 //
 // The Service shows lb.DirectProbeAddress with ipMode VIP, so kube-proxy accepts packets for that
 // address as it would for a user's Service. Each Node is its own endpoint and answers from kube-proxy's
-// health port. The Service exists only while a LoadBalancer needs it.
+// health port. The Service exists only while a LoadBalancer needs it, and for a short time afterward. Start
+// reading at Source.Reconcile.
 package directprobe
 
 import (
@@ -97,7 +98,8 @@ func needsProbe(l clusterv1.LoadBalancer) bool {
 	return translate.RequestsDirect(&l) && translate.ForService(&l)
 }
 
-// Ensure implements syncer.DirectProbe.
+// Ensure implements syncer.DirectProbe. The source for Services calls it while a Service's direct forwarding is being
+// tested. It writes the probe Service at most once per ensureInterval, and returns the result of the last attempt.
 func (r *Source) Ensure(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -162,7 +164,8 @@ func Remove(ctx context.Context, tenant client.Client) error {
 	return nil
 }
 
-// sync writes whatever is missing or outdated.
+// sync creates the probe Service if it is missing, updates its EndpointSlices, and publishes the probe address in its
+// status, so that kube-proxy accepts the proxies' test packets.
 func (r *Source) sync(ctx context.Context) error {
 	s, err := r.getOrCreate(ctx)
 	if err != nil {
@@ -198,6 +201,8 @@ func (r *Source) getOrCreate(ctx context.Context) (*v1.Service, error) {
 	return s, nil
 }
 
+// syncSlices creates, updates and deletes the EndpointSlices of the probe Service s, so that each Node is its own
+// endpoint and answers the proxies' test itself.
 func (r *Source) syncSlices(ctx context.Context, s *v1.Service) error {
 	nodes := &v1.NodeList{}
 	if err := r.env.Tenant.List(ctx, nodes); err != nil {

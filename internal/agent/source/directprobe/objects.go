@@ -26,6 +26,8 @@ const (
 	sliceSize = 1000
 )
 
+// newService returns the probe Service. It has the type LoadBalancer so that kube-proxy accepts the address in its
+// status. Its class and annotations keep load balancer controllers and external-dns from acting on it.
 func newService() *v1.Service {
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{

@@ -49,7 +49,8 @@ func (g *gateway) wouldMove(address string) bool {
 	return isServed && lbaddress.NotAmong(g.current.Spec.Addresses)(address)
 }
 
-// overruledAddressAnnotations returns the annotations whose addresses the Gateway neither has nor requests.
+// overruledAddressAnnotations returns the keys of the annotations that name an address which the Gateway neither has
+// nor requests, for example because spec.addresses takes precedence. The Gateway's status reports them as ignored.
 func (g *gateway) overruledAddressAnnotations() (keys []string) {
 	inUse := slices.Clone(g.loadBalancer.Addresses)
 	for _, address := range g.assignedAddresses() {
@@ -85,6 +86,8 @@ func (g *gateway) requestSpecAddresses() *diagnostic.Problem {
 	return nil
 }
 
+// requestAddress adds ip to the addresses that the Gateway's LoadBalancer requests. A second address of the same IP
+// family is reported as unusable instead. field names the setting that ip comes from, for that message.
 func (g *gateway) requestAddress(ip netip.Addr, field string) {
 	family := clusterv1.IPv4
 	if ip.Is6() {

@@ -42,7 +42,8 @@ func (a *agenda) begin(subjects sets.Set[reference]) {
 
 func (a *agenda) forget(subject reference) { delete(a.followUps, subject) }
 
-// due returns the subjects that need a pass now.
+// due returns the objects (subjects) that must be processed again without a watch event, because their last pass
+// failed or their requeue delay has ended.
 func (a *agenda) due() (subjects []reference) {
 	now := time.Now()
 	for subject, f := range a.followUps {
@@ -54,7 +55,8 @@ func (a *agenda) due() (subjects []reference) {
 	return subjects
 }
 
-// nextDelay returns the time until the first delay ends, or 0 if there is none.
+// nextDelay returns the controller's RequeueAfter: the time until the first subject is due again, or 0 if none has
+// requested a delay.
 func (a *agenda) nextDelay() (delay time.Duration) {
 	now := time.Now()
 	for _, f := range a.followUps {

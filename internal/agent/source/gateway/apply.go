@@ -71,7 +71,8 @@ func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 	}
 }
 
-// write makes a change. If the hub rejects a Route, it writes the fallback.
+// write creates, updates or deletes one hub object. If the hub rejects an edit that tightens access to a Route, it
+// writes the fallback: the current Route without the access that the edit takes away.
 func (p *pass) write(ctx context.Context, change syncer.Change) error {
 	objects := syncer.Objects{Primary: &change, Origins: p.desired.origins[change.Desired]}
 	if change.Desired == nil {
@@ -107,6 +108,8 @@ func (p *pass) dependencyChanges() (changes []syncer.Change) {
 	return changes
 }
 
+// loadBalancerChanges returns the writes for the Gateways' LoadBalancers. It omits an update that waits for a
+// backend, unless that update refuses connections which are forwarded now.
 func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 	for _, g := range p.model.gateways {
 		next := p.desired.loadBalancers[g.hubID()]
@@ -123,9 +126,9 @@ func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 	return changes
 }
 
-// removalChanges deletes a Gateway's LoadBalancer, so that a later pass can create one in the new class.
-// It waits until the Gateway shows no address, because the new LoadBalancer would insist on that one.
-// Access restrictions do not wait.
+// removalChanges returns the next step in replacing a Gateway's LoadBalancer, usually because its class has changed.
+// The deletion waits until the Gateway's status shows no address, because the new LoadBalancer would request that
+// address again. If the edit also restricts access, the old LoadBalancer loses its ports in the meantime.
 func (p *pass) removalChanges(g *gateway) []syncer.Change {
 	_, wait, stale := p.statusWrites.Pending(g.GetUID(), g.Object)
 	if stale {

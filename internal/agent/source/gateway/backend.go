@@ -182,8 +182,9 @@ type usedService struct {
 	ports map[string]*servicePort
 }
 
-// useService returns a Service, or nil, and records that r depends on it. sameForRoutes must compare all
-// that the translation reads from the result.
+// useService returns a Service, or nil if it does not exist. It records that r depends on the Service, so that a
+// change to the Service translates r again. If the translation reads another field of the result, model.sameForRoutes
+// must compare that field too.
 func (m *model) useService(r *route, ref reference) *v1.Service {
 	used := m.services[ref.key]
 	if used == nil {

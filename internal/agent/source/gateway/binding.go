@@ -81,7 +81,8 @@ func (b *binding) translate() {
 	b.refuseNodePorts()
 }
 
-// usePorts requests targets for the backends, if the route is attached to a listener.
+// usePorts registers the route as a user of its backends' Service ports, because resolvePorts finds targets only for
+// ports with users. A route that no listener accepts needs no targets.
 func (b *binding) usePorts() {
 	if len(b.listeners()) == 0 {
 		return
@@ -107,6 +108,9 @@ func (b *binding) listeners() (listeners []*listener) {
 	return listeners
 }
 
+// addVirtualHosts adds the entries for the hub's Route that serve rules on listener l, for the hostnames that both
+// the route and l allow. It adds several if the hostnames do not fit in one. A TLSRoute has backends instead of
+// rules.
 func (b *binding) addVirtualHosts(l *listener, rules []v1alpha1.RouteRule) {
 	host := v1alpha1.VirtualHost{
 		Listener:      &l.declared.ListenerReference,

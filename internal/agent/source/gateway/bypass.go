@@ -9,7 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// nodePortBypass returns a warning if clients can avoid the restrictions of the route or its Gateway.
+// nodePortBypass returns a warning if a backend behind an access restriction of the route or its Gateway has a node
+// port. Clients that can reach the Nodes could connect to that port and avoid the restriction.
 func (b *binding) nodePortBypass() *diagnostic.Problem {
 	services := sets.New[string]()
 	for name, used := range b.backends {
@@ -21,8 +22,9 @@ func (b *binding) nodePortBypass() *diagnostic.Problem {
 	return routespec.NodePortBypass(services)
 }
 
-// refuseNodePorts takes the targets from the protected backends whose node port would be a forbidden bypass. Each
-// gets a servicePort that the model does not know, and so never resolves. Other routes keep the shared one.
+// refuseNodePorts leaves a backend without targets if it is behind an access restriction and the Tenant forbids the
+// node port that it would need, through which clients could avoid the restriction. The backend gets a private
+// servicePort that is never resolved. Other routes keep the shared one.
 func (b *binding) refuseNodePorts() {
 	defaults := b.model.defaults
 	for name, used := range b.backends {
@@ -39,7 +41,9 @@ func (b *binding) refuseNodePorts() {
 	}
 }
 
-// protectedBackends returns the names of the backends that only some clients may reach through listeners.
+// protectedBackends returns the names of the backends that only some clients may reach, because of a rule's
+// restriction, the Gateway's source ranges or a listener's client certificates. A node port on such a backend would
+// bypass the restriction.
 func (b *binding) protectedBackends(listeners []*listener) sets.Set[string] {
 	verifiesClients := func(l *listener) bool { return l.declared.ClientCABundle != "" && !l.declared.AllowUnverifiedClients }
 	protectsAll := routespec.ExcludesSources(b.gateway.loadBalancer.SourceRanges) || slices.ContainsFunc(listeners, verifiesClients)

@@ -99,7 +99,11 @@ func (p *pass) unusedByService(ctx context.Context, subject reference) (unused [
 	return unused, err
 }
 
-// unusedByGateways returns the RouteCertificates without a user, and the TargetGroups without a Service.
+// unusedByGateways returns the unused hub objects that belong to no Service: the RouteCertificates that
+// nothing needs anymore, and the TargetGroups whose origin is not a Service.
+//
+// A certificate that has only been renamed counts as used while a Route in the hub refers to its old name,
+// because Routes keep that name until the proxies have had time to load the new copy.
 func (m *model) unusedByGateways() (unused []client.Object) {
 	inRoutes := sync.OnceValue(m.hub.certificatesInRoutes)
 	for name, certificate := range m.hub.certificates {
@@ -116,7 +120,8 @@ func (m *model) unusedByGateways() (unused []client.Object) {
 	return unused
 }
 
-// isRenamed reports whether the hub needs the same copy under another name; see KeepLoadedCopies.
+// isRenamed reports whether a needed RouteCertificate has the same Secret and data as old, under another name.
+// See routing.Resolver.KeepLoadedCopies.
 func (m *model) isRenamed(old *v1alpha1.RouteCertificate) bool {
 	secret, _ := routing.Origin(originSecret, old)
 	return slices.ContainsFunc(m.secrets[secret], func(use secretUse) bool {
@@ -132,7 +137,8 @@ func (h *hubState) certificatesInRoutes() sets.Set[string] {
 	return names
 }
 
-// trackUnused records which objects of a subject are unused, and returns those that have been for unusedPeriod.
+// trackUnused records since when each of a subject's objects has been unused. It returns those that have been
+// unused for unusedPeriod and can be deleted, and requeues the subject for the others.
 func (p *pass) trackUnused(subject reference, unused []client.Object) (expired []task[client.Object]) {
 	if len(unused) == 0 {
 		delete(p.unusedSince, subject)

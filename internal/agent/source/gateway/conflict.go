@@ -26,7 +26,9 @@ func (g *gateway) resolveConflicts() {
 	}
 }
 
-// markConflicts compares the listeners of p with those of earlier parents, and the rest with each other.
+// markConflicts rejects the listeners of p that conflict with another on the same port, by protocol or hostname.
+// taken holds the listeners of the Gateway and older ListenerSets, which win. If two listeners of p conflict, both
+// are rejected.
 func (p *parent) markConflicts(taken map[socket][]*listener) {
 	var remaining []*listener
 	for _, l := range p.listeners {

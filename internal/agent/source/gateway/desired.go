@@ -92,6 +92,8 @@ func withoutPorts(current *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	return syncer.LoadBalancer(current.Name, annotations, spec)
 }
 
+// addLoadBalancer adds the LoadBalancer for an accepted Gateway. It has one port for each distinct protocol and port
+// number among the listeners of the Gateway and its ListenerSets.
 func (d *desired) addLoadBalancer(g *gateway) {
 	next := syncer.LoadBalancer(g.hubName(), originAnnotations(kindGateway, g), g.loadBalancer)
 	next.Spec.ClassName = g.class.Class
@@ -169,7 +171,9 @@ func (d *desired) addListenerRoutes(g *gateway) {
 	}
 }
 
-// addBindingRoute adds the Route with the virtual hosts of b. current may be nil.
+// addBindingRoute adds the hub Route that serves one HTTPRoute, GRPCRoute or TLSRoute on one Gateway. It also records
+// whether the write must wait for a backend, such as a node port that is not open yet. current is the Route in the
+// hub, or nil.
 func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 	next := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
 	next.Spec.VirtualHosts = b.hosts
@@ -206,7 +210,8 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 	}
 }
 
-// isInUse reports whether a Route in the hub sends requests to the node port of port.
+// isInUse reports whether a Route in the hub already sends requests to the node port of port. Another Route then need
+// not wait for that node port to open. The result is cached for the pass.
 func (d *desired) isInUse(port *servicePort) bool {
 	if inUse, known := d.inUse[port]; known {
 		return inUse

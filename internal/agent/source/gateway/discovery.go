@@ -123,7 +123,8 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 	}
 }
 
-// refresh updates current and publishes it. While it is incomplete, passes stop and the hub keeps its
+// refresh checks which Gateway API CRDs are installed, starts and stops the watches for them, and stores the result
+// in current and s.installed. While only some of the installed kinds are cached, passes stop and the hub keeps its
 // configuration, so that no route is served without its policies.
 func (s *source) refresh(ctx context.Context, c cache.Cache, current *installation) error {
 	added, err := s.watchNewKinds(ctx, c, current.kinds)
@@ -247,7 +248,8 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind Kind) error 
 	})
 }
 
-// watch returns once the kind is cached.
+// watch starts an informer for a kind, and calls handle for each event. It returns once the kind is cached. A
+// deletion that the informer noticed only by listing again is reported as syncer.Missing.
 func watch(ctx context.Context, c cache.Cache, kind client.Object, handle func(client.Object, syncer.EventType)) error {
 	informer, err := c.GetInformer(ctx, kind)
 	if err != nil {

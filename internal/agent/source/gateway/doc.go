@@ -1,10 +1,15 @@
-// Package gateway implements Gateway API with LoadBalancers and Routes in the hub.
+// Package gateway implements Gateway API with LoadBalancers and Routes in the hub, so that a tenant needs no
+// Gateway controller of its own. Start reading at source.Reconcile, which runs these steps. One run is a pass.
 //
 //	input ─▶ build ─▶ model ─▶ resolve backends ─▶ desired ─▶ apply ─▶ collect ─▶ status
 //
 // A Gateway becomes a LoadBalancer, whose ports hold the backends of its TCPRoutes and UDPRoutes.
 // Each Gateway and ListenerSet also has a Route that declares its other listeners, and each
 // HTTPRoute, GRPCRoute and TLSRoute has a Route per Gateway.
+//
+// A parent is a Gateway or ListenerSet, and a binding is the translation of one route for one Gateway. A
+// companion is an extra Service that gives a backend a node port. Foreign policies are those of other
+// implementations, which Fairlead only warns about.
 //
 // RoutePolicies add their settings to the rules of the routes and listeners that they target.
 //

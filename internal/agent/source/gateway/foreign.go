@@ -46,6 +46,9 @@ func (s *source) pollForeignPolicies(ctx context.Context) {
 	}
 }
 
+// refreshForeignPolicies lists the policies of other Gateway API implementations, and requests a new model if they
+// have changed. Fairlead does not enforce these policies, but warns on their targets. byKind keeps each kind's last
+// successful list, and failing holds the kinds whose error has already been logged.
 func (s *source) refreshForeignPolicies(ctx context.Context, byKind map[string][]*foreignpolicy.Policy, failing sets.Set[string]) {
 	var all []*foreignpolicy.Policy
 	for _, kind := range foreignpolicy.Kinds() {
@@ -98,8 +101,9 @@ type scope struct {
 	hasAuthFilter bool
 }
 
-// replaces reports whether the scope has the protection that a foreign setting needs. It compares source
-// ranges, but neither users nor limits.
+// replaces reports whether Fairlead's own settings give the traffic in s the protection that setting, from another
+// implementation's policy, was meant to provide. If not, the user gets a warning. For example, a RoutePolicy with
+// basicAuth replaces a foreign password check. It compares source ranges, but neither users nor limits.
 func (s scope) replaces(setting foreignpolicy.Setting) bool {
 	g := s.listener.parent.gateway
 	rule := v1alpha1.RouteRule{SourceRanges: g.loadBalancer.SourceRanges}
@@ -139,7 +143,8 @@ func (s scope) replaces(setting foreignpolicy.Setting) bool {
 
 func allWithin(inner, outer []string) bool { return len(rangesWithin(inner, outer)) == len(inner) }
 
-// scopes returns the listeners of p with the given name. For wholeTarget, a Gateway includes its ListenerSets.
+// scopes returns the traffic that a policy covers if it targets p with the given sectionName: one scope for each
+// matching listener. For wholeTarget, a Gateway includes the listeners of its ListenerSets.
 func (p *parent) scopes(section string) (scopes []scope) {
 	for _, owner := range p.gateway.allParents() {
 		if owner != p && (p.kind != kindGateway || section != wholeTarget) {
@@ -154,7 +159,8 @@ func (p *parent) scopes(section string) (scopes []scope) {
 	return scopes
 }
 
-// scopes returns the rules with the given name, or all for wholeTarget, on each listener.
+// scopes returns the traffic that a policy covers if it targets the route with the given sectionName: one scope for
+// each matching rule on each listener. wholeTarget matches all rules.
 func (b *binding) scopes(section string) (scopes []scope) {
 	if len(b.route.rules) == 0 {
 		return b.ruleScopes(gwv1.HTTPRouteRule{})
@@ -167,6 +173,8 @@ func (b *binding) scopes(section string) (scopes []scope) {
 	return scopes
 }
 
+// ruleScopes returns a scope for rule on each listener that accepts the route, with the RoutePolicies that protect it
+// there. If there is no such listener, it uses a placeholder, so that the route's own policies are still checked.
 func (b *binding) ruleScopes(rule gwv1.HTTPRouteRule) (scopes []scope) {
 	own, _ := b.policies.forSection(ruleName(rule)) // An invalid policy replaces nothing.
 	hasFilter := slices.ContainsFunc(rule.Filters, func(f gwv1.HTTPRouteFilter) bool { return f.ExternalAuth != nil })
@@ -187,7 +195,8 @@ type foreignUse struct {
 	scopes []scope
 }
 
-// foreignUses returns the foreign policies for whose targets scopesOf returns any scopes.
+// foreignUses returns the policies of other implementations that apply to one Gateway, ListenerSet or route. scopesOf
+// returns the part of that object's traffic which a policy's target selects.
 func (m *model) foreignUses(scopesOf func(foreignpolicy.Target) []scope) (uses []foreignUse) {
 	for _, p := range m.foreignPolicies {
 		var scopes []scope
@@ -209,6 +218,8 @@ func (p *parent) targetedScopes(t foreignpolicy.Target) []scope {
 	return nil
 }
 
+// targetedScopes returns the route's traffic that t, the target of another implementation's policy, selects. A target
+// that is one of the route's backend Services counts for all rules.
 func (b *binding) targetedScopes(t foreignpolicy.Target) []scope {
 	if t.Selects(b.route.kind, b.route) {
 		return b.scopes(t.Section)
@@ -224,7 +235,8 @@ func (b *binding) targetedScopes(t foreignpolicy.Target) []scope {
 	return nil
 }
 
-// lostProtections returns a problem for each restriction that one of the scopes does not replace.
+// lostProtections returns a warning for each access restriction in another implementation's policies that some of the
+// targeted traffic lacks in Fairlead, because no equivalent setting replaces it.
 func lostProtections(uses ...foreignUse) (problems []*diagnostic.Problem) {
 	for _, use := range uses {
 		for _, setting := range use.policy.Settings {

@@ -90,7 +90,8 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	}
 }
 
-// reserveLoadBalancer returns a problem if another Gateway has the name for a new LoadBalancer.
+// reserveLoadBalancer claims the name for a Gateway's new LoadBalancer. Names are hashed and can collide, so it
+// returns a problem if another Gateway already has or has claimed the name.
 func (m *model) reserveLoadBalancer(name string) *diagnostic.Problem {
 	if m.hub.loadBalancers[name] != nil || m.newLoadBalancers.Has(name) {
 		return problemf(clusterv1.ReasonNameConflict, "another Gateway has the load balancer name %s; rename this Gateway", name)

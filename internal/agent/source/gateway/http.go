@@ -85,7 +85,9 @@ func (b *binding) convertRule(in gwv1.HTTPRouteRule, unknownErr error) (result c
 	return result
 }
 
-// dropMatch replaces a rule whose match is invalid.
+// dropMatch handles a rule whose match the proxies cannot apply. The rule is omitted, unless it restricts access. It
+// is then replaced by a rule that refuses all requests for the route's hostnames, so that no other rule serves the
+// restricted requests.
 func (c *convertedRule) dropMatch(rule *v1alpha1.RouteRule, matchErr error) {
 	c.err = firstError(c.err, matchErr)
 	replacement := translate.Unmatchable(rule)

@@ -134,7 +134,9 @@ func (b *binding) applyListenerAuth(rule *v1alpha1.RouteRule, l *listener) error
 	return b.removeIdentityHeaders(rule, l)
 }
 
-// removeIdentityHeaders removes the headers of the listener's authenticators from which the route is exempt.
+// removeIdentityHeaders protects a route that is exempt from a listener's authenticator through noAuthRoutes. It
+// makes rule remove the request headers that the authenticator would set, because clients could otherwise forge them.
+// After an error, the rule must fail its requests.
 func (b *binding) removeIdentityHeaders(rule *v1alpha1.RouteRule, l *listener) error {
 	var headers []string
 	for _, p := range l.policies {

@@ -26,7 +26,9 @@ func (b *binding) applyBalancing(rule *v1alpha1.RouteRule, p *routePolicy) {
 	}
 }
 
-// balancedBackend returns the name of the backend that replaces the named one under the policy p.
+// balancedBackend returns the name of a copy of the named backend with the balancing settings of p, and adds that
+// copy. Other rules can keep using the original. It returns name itself if the backend is invalid, already has
+// balancing, or uses a node port, where kube-proxy chooses the Pod.
 func (b *binding) balancedBackend(name string, p *routePolicy) string {
 	balancing := p.Spec.Balancing
 	used, valid := b.backends[name]

@@ -18,7 +18,8 @@ func (b *binding) applyRoutePolicies(rule *v1alpha1.RouteRule, in gwv1.HTTPRoute
 	return firstError(err, b.applyPolicyAuth(rule, policies))
 }
 
-// rulesOn returns the rules with the policies of l. It does not modify its argument.
+// rulesOn returns a route's rules as listener l serves them, with the RoutePolicies of l and its Gateway added. If a
+// restriction of those policies cannot be enforced, the rule fails its requests. It does not modify its argument.
 func (b *binding) rulesOn(l *listener, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
 	if !l.changesRules() {
 		return rules

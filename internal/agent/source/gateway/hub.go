@@ -58,7 +58,8 @@ func findOwn[T client.Object](byName map[string]T, id hubID) T {
 	return none
 }
 
-// subjectOf returns the subject whose passes write and delete a hub object.
+// subjectOf returns the tenant object (subject) under which passes write and delete a hub object: the route for its
+// Route, the Service for its TargetGroups, and allGateways for everything else.
 func subjectOf(o client.Object) reference {
 	origin := v1alpha1.OriginOf(o)
 	kind := string(origin.Kind)
@@ -132,6 +133,7 @@ func (h *hubState) replace(id objectID, next client.Object) {
 	}
 }
 
+// replaceIn implements hubState.replace for one kind, and keeps the index h.bySubject consistent with byName.
 func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, next client.Object) {
 	if previous, exists := byName[name]; exists {
 		id := idOf(previous)

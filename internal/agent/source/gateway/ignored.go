@@ -81,7 +81,8 @@ func proxyAnnotations(o client.Object, supported ...string) (keys []string) {
 	return keys
 }
 
-// ignoredOfParent returns what is ignored of a Gateway or ListenerSet, protections first.
+// ignoredOfParent returns a warning for each setting of a Gateway or ListenerSet that has no effect in Fairlead, such
+// as another implementation's policy. Ignored access restrictions come first.
 func (m *model) ignoredOfParent(p *parent) ignoredSettings {
 	ignored := ignoredSettings(lostProtections(m.foreignUses(p.targetedScopes)...))
 	if p.kind == kindGateway {
@@ -105,6 +106,8 @@ func (m *model) ignoredOfParent(p *parent) ignoredSettings {
 	return ignored
 }
 
+// addGateway adds warnings for the annotations and spec fields of g that have no effect in Fairlead. They are often
+// left over from another Gateway API implementation.
 func (s *ignoredSettings) addGateway(g *gateway) {
 	infrastructure := ptr.Deref(g.spec.Infrastructure, gwv1.GatewayInfrastructure{})
 	var unread []string
@@ -136,7 +139,8 @@ func usesDefaultGateways(value gwv1.GatewayDefaultScope) bool {
 	return value != "" && value != gwv1.GatewayDefaultScopeNone
 }
 
-// ignored returns what is ignored of a route and its backends, protections first.
+// ignored returns a warning for each setting of a route or its backends that has no effect in Fairlead, such as a
+// Kong plugin. Ignored access restrictions come first, because the status lists only the first few warnings.
 func (b *binding) ignored() ignoredSettings {
 	ignored := ignoredSettings(lostProtections(b.model.foreignUses(b.targetedScopes)...))
 	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
@@ -175,7 +179,8 @@ func (b *binding) ignored() ignoredSettings {
 // percent-encoded text, its name has at least three letters.
 var envoyVariable = regexp.MustCompile(`%[A-Z][A-Z_]{2,}(\([^)]*\))?(:\d+)?%`)
 
-// envoyVariableIn returns the first such variable in the header modifiers of rule, or "".
+// envoyVariableIn returns the first Envoy variable, such as %REQ(X-USER)%, in the header modifiers of rule, or "".
+// Some other implementations expand these. Fairlead sends them as text, so the route gets a warning.
 func envoyVariableIn(rule gwv1.HTTPRouteRule) string {
 	filters := slices.Clone(rule.Filters)
 	for _, backend := range rule.BackendRefs {

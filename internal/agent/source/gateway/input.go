@@ -58,7 +58,9 @@ func objectsOf[T client.Object](objects map[reference]client.Object) (found []T)
 	return found
 }
 
-// buildModel builds a new model, in which everything is affected.
+// buildModel reads all Gateway API objects and the source's hub objects into a new model. newPass calls it when there
+// is no model, or when updateModel cannot apply a change in place. Every object is marked as affected, so the pass
+// processes all of them.
 func (s *source) buildModel(ctx context.Context, installed installation, hubReader client.Reader) (*model, error) {
 	hub, err := readHub(ctx, hubReader, s.Namespace)
 	if err != nil {

@@ -88,6 +88,8 @@ func protocolSupport(protocol gwv1.ProtocolType) (clusterv1.Mode, []gwv1.Kind) {
 	return "", nil
 }
 
+// addListener validates a listener of a Gateway or ListenerSet, and adds it to p. An invalid listener is added too,
+// so that the status can report it, and so that its clients are refused instead of reaching another listener.
 func (m *model) addListener(p *parent, spec gwv1.Listener) {
 	l := &listener{Listener: spec, parent: p, serverNames: map[string][]*route{}}
 	l.mode, l.kinds = protocolSupport(spec.Protocol)

@@ -75,6 +75,8 @@ func (p *pass) completeLater(subject reference, wait time.Duration) {
 	result.requeue(wait)
 }
 
+// keepLoadedCopies handles RouteCertificates whose name has changed while their data has not. The desired Routes keep
+// the old name until the proxies have had time to load the new copy.
 func (p *pass) keepLoadedCopies(ctx context.Context) {
 	for id, next := range p.desired.routes {
 		wait, err := p.resolver.KeepLoadedCopies(ctx, findOwn(p.model.hub.routes, id), next, p.model.certificates)

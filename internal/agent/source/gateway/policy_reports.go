@@ -27,7 +27,8 @@ func (m *model) newPolicyReports(kind string, o client.Object) policyReports {
 	return policyReports{model: m, subject: reference{kind, keyOf(o)}, byGateway: map[*gateway]*gatewayReports{}}
 }
 
-// report records that r uses the policy on g, and keeps its first problem. r and problem may be nil.
+// report records, for the policy's status.ancestors, that route r uses the policy on Gateway g. It keeps the first
+// problem of each route. r is nil if g itself uses the policy, and problem may be nil.
 func (p *policyReports) report(g *gateway, r *route, problem *diagnostic.Problem) {
 	reports := p.byGateway[g]
 	if reports == nil {

@@ -19,7 +19,8 @@ func (p postponements) isOverdue(o client.Object) bool {
 	return postponed && time.Since(since) >= maxPostponement
 }
 
-// update records the result of a pass.
+// update records when each LoadBalancer or Route in d began to wait for a backend, and forgets those that no longer
+// wait. isOverdue uses these times to limit the wait for new node ports.
 func (p postponements) update(d *desired) {
 	record := func(o client.Object) {
 		id := idOf(o)

@@ -98,6 +98,8 @@ func (p *preview) verdict(title string) *Verdict {
 	return p.verdicts[title]
 }
 
+// addObject stores one input object of a migration preview. Gateway API objects and RoutePolicies are decoded, and
+// decoding errors go into their verdicts. Any other object is kept as a possible policy of another implementation.
 func (p *preview) addObject(o *unstructured.Unstructured) {
 	kind := o.GetKind()
 	typed, err := decode(o)
@@ -134,7 +136,8 @@ func (p *preview) classOf(spec *gwv1.GatewaySpec) *gwv1.GatewayClass {
 	return &gwv1.GatewayClass{ObjectMeta: metav1.ObjectMeta{Name: name}}
 }
 
-// movedObjects returns the objects as they are after the move.
+// movedObjects returns the objects as they would be after a migration to Fairlead: Gateways have a Fairlead class and
+// no parametersRef, and rules have no ExtensionRef filters. Istio's waypoint Gateways are omitted.
 func (p *preview) movedObjects() map[reference]client.Object {
 	moved := map[reference]client.Object{}
 	for ref, o := range p.objects {
@@ -163,6 +166,8 @@ func (p *preview) movedObjects() map[reference]client.Object {
 	return moved
 }
 
+// checkParent adds to the verdict of a Gateway or ListenerSet what Fairlead would reject or ignore in it and its
+// listeners.
 func (p *preview) checkParent(owner *parent) {
 	v := p.verdict(titleOf(owner.kind, owner))
 	v.add(owner.rejected)
@@ -182,7 +187,9 @@ func (p *preview) checkParent(owner *parent) {
 	p.addForeignChanges(v, p.model.foreignUses(owner.targetedScopes)...)
 }
 
-// addForeignChanges makes v depend on foreign objects, whose own verdicts get the settings that restrict nothing.
+// addForeignChanges reports the effects of losing other implementations' policies that do not block a migration. A
+// setting that restricts nothing goes into the policy's own verdict, on which v then depends. If Fairlead's settings
+// replace all restrictions of a policy, v asks the user to compare them.
 func (p *preview) addForeignChanges(v *Verdict, uses ...foreignUse) {
 	for _, use := range uses {
 		title := use.policy.String()
@@ -207,7 +214,8 @@ func (p *preview) checkUse(v *Verdict, use foreignUse) {
 	p.addForeignChanges(v, use)
 }
 
-// checkImplicitPolicies reports the policies for a whole namespace, mesh or controller.
+// checkImplicitPolicies adds to the verdict of g what a migration loses with policies that do not name g, but apply
+// to a whole namespace, mesh or controller.
 func (p *preview) checkImplicitPolicies(g *gateway) {
 	controller := p.classOf(g.spec).Spec.ControllerName
 	if controller == v1alpha1.GatewayController {
@@ -236,6 +244,8 @@ func foreignID(ref gwv1.LocalObjectReference, namespace string) foreignpolicy.ID
 	return foreignpolicy.ID{Group: string(ref.Group), Kind: string(ref.Kind), Namespace: namespace, Name: string(ref.Name)}
 }
 
+// checkParameters adds to the verdict of g what a migration loses with the parametersRef of the Gateway or its
+// current GatewayClass. Fairlead supports neither.
 func (p *preview) checkParameters(g *gateway) {
 	v := p.verdict(titleOf(kindGateway, g))
 	check := func(group gwv1.Group, kind gwv1.Kind, namespace, name string) {
@@ -260,7 +270,8 @@ func (p *preview) checkParameters(g *gateway) {
 	}
 }
 
-// checkSharing reports the first Gateway with which g cannot share its address as it does now, or asks to.
+// checkSharing adds a blocker to the verdict of g if it shares an address with another Gateway, or asks to, and
+// Fairlead would refuse that: both use the same port, or g does not allow the other's namespace.
 func (p *preview) checkSharing(g *gateway) {
 	v := p.verdict(titleOf(kindGateway, g))
 	for _, other := range p.model.gateways {
@@ -297,6 +308,8 @@ func (g *gateway) sockets() sets.Set[socket] {
 	return sockets
 }
 
+// checkRoute adds to the verdict of r what would stop working or change after a migration to Fairlead. It skips
+// routes that only configure a mesh. If no parent of r is known, it checks the rules against a placeholder Gateway.
 func (p *preview) checkRoute(r *route) {
 	outsideMesh := func(ref gwv1.ParentReference) bool { return ptr.Deref(ref.Kind, "") != kindService }
 	if !slices.ContainsFunc(r.parentRefs, outsideMesh) && !usesDefaultGateways(r.defaultScope()) {
@@ -335,6 +348,8 @@ func (p *preview) checkRoute(r *route) {
 	}
 }
 
+// checkBinding adds to v what Fairlead would reject or ignore when it serves a route on one Gateway. The model lacks
+// the route's ExtensionRef filters, so it reads those from the original object.
 func (p *preview) checkBinding(v *Verdict, b *binding) {
 	v.Blockers = append(v.Blockers, b.dropped...)
 	if len(b.dropped) == 0 {
@@ -365,7 +380,9 @@ func (p *preview) checkFilter(v *Verdict, id foreignpolicy.ID, scopes []scope) {
 	p.checkUse(v, foreignUse{foreignpolicy.Parse(o), scopes})
 }
 
-// checkMissingTargets reports the restrictions of objects that the manifests lack, such as those of charts.
+// checkMissingTargets warns about other implementations' access restrictions whose target is not among the manifests,
+// for example because a Helm chart creates it. The target has no verdict, so the policy's own verdict gets the
+// blocker.
 func (p *preview) checkMissingTargets() {
 	for _, foreign := range p.model.foreignPolicies {
 		i := slices.IndexFunc(foreign.Targets, func(t foreignpolicy.Target) bool { return t.Kind != kindService && !p.hasTarget(t) })

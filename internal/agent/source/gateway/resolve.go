@@ -89,7 +89,8 @@ func (p *pass) resolvePorts(ctx context.Context) {
 	}
 }
 
-// previousResolution returns the last result for a port, even if the model is new.
+// previousResolution returns the targets that the previous pass found for a Service port, even if the model has been
+// rebuilt since. resolvePorts compares them with the new ones to find the routes that need an update.
 func (p *pass) previousResolution(port *servicePort) resolution {
 	used := p.previousServices[keyOf(port.service)]
 	if used == nil || used.ports[port.id] == nil {
@@ -98,6 +99,9 @@ func (p *pass) previousResolution(port *servicePort) resolution {
 	return used.ports[port.id].resolution
 }
 
+// resolvePort finds the targets for a Service port that routes refer to, and stores them in port. The resolver may
+// write a companion, which is an extra Service that provides a node port. After an error, port stays unresolved, and
+// the hub objects that use it wait unless they tighten access.
 func (p *pass) resolvePort(ctx context.Context, port *servicePort) {
 	request := routing.Request{
 		Service:    port.service,

@@ -100,7 +100,9 @@ func newRoute(o client.Object) *route {
 	return nil
 }
 
-// addRoute also adds a route without parents of Fairlead, because its status may be stale.
+// addRoute adds a route to the model, attaches it to the listeners that accept it, and translates it once for each
+// Gateway. It also adds a route that has no Fairlead parent, because Fairlead may have to remove old entries from its
+// status.
 func (m *model) addRoute(r *route) {
 	r.precedence = routing.Precedence(r) + " " + r.kind
 	r.unreadable = checkReadable(gwv1.RouteReasonUnsupportedValue, r.kind, r)

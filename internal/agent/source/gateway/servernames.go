@@ -21,6 +21,8 @@ func (l *listener) serverNamesOf(r *route) []string {
 	return names
 }
 
+// claimServerNames records that the TLSRoute r wants its hostnames on l. The oldest route gets each name, so if r
+// becomes the oldest, the status of the others is recomputed. It does nothing for other kinds of routes.
 func (m *model) claimServerNames(l *listener, r *route) {
 	for _, name := range l.serverNamesOf(r) {
 		i, _ := slices.BinarySearchFunc(l.serverNames[name], r, compareRoutes)
@@ -32,6 +34,8 @@ func (m *model) claimServerNames(l *listener, r *route) {
 	}
 }
 
+// releaseServerName undoes claimServerNames for one name when r is deleted or translated again. If r was the oldest
+// route with that name, the status of the others is recomputed, because one of them now gets the connections.
 func (m *model) releaseServerName(l *listener, r *route, name string) {
 	i := slices.Index(l.serverNames[name], r)
 	l.serverNames[name] = slices.Delete(l.serverNames[name], i, i+1)

@@ -41,8 +41,9 @@ func (b *binding) fitsInRoute(rules []v1alpha1.RouteRule, listeners []*listener)
 	return true
 }
 
-// rejectOversized replaces the rules of a route that does not fit in a Route. If one of them restricts
-// access, the route refuses all requests for its hostnames.
+// rejectOversized rejects a route whose rules, repeated for each listener, do not fit in a hub Route. If one of the
+// rules restricts access, the route refuses all requests for its hostnames, because another route could otherwise
+// serve them without the restriction.
 func (b *binding) rejectOversized(rules []v1alpha1.RouteRule, listeners []*listener) {
 	const format = "the route is too large%s: its rules are repeated for each listener, and can have %d copies and %d KiB in total; " +
 		"split it, or select fewer listeners with sectionName"

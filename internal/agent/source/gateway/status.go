@@ -116,6 +116,8 @@ func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 	return updates
 }
 
+// gatewayUpdates returns copies of the Gateways whose status is outdated, with the new status. If only attachedRoutes
+// has changed, it allows one write per countInterval, so that creating many routes does not cause a write for each.
 func (p *pass) gatewayUpdates() (updates []statusUpdate) {
 	previous := p.statusWrittenAt
 	p.statusWrittenAt = map[types.UID]time.Time{}
@@ -174,6 +176,8 @@ func (m *model) policyUpdates() (updates []statusUpdate) {
 	return updates
 }
 
+// routeUpdates returns copies of the routes whose status.parents is outdated, with the new status. It checks the
+// routes that this pass affects, and all attached TCPRoutes and UDPRoutes.
 func (p *pass) routeUpdates() (updates []statusUpdate) {
 	routes := affectedAmong(p.model, p.model.routes)
 	for _, r := range p.model.layer4Routes() {

@@ -45,6 +45,9 @@ func (a attachment) hasEntry(entry gwv1.RouteParentStatus) bool {
 	return entry.ControllerName == v1alpha1.GatewayController && equality.Semantic.DeepEqual(entry.ParentRef, a.ref)
 }
 
+// attachmentConditions returns the conditions for one entry of a route's status.parents: whether the parent accepts
+// the route, whether its references are valid, and whether the proxies serve it. It also emits events for new
+// warnings. old holds the entry's current conditions.
 func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []metav1.Condition {
 	b := a.binding
 	rejected := firstProblem(a.rejected, b.rejected)
@@ -130,7 +133,8 @@ func (p *pass) opensNodePort(b *binding) bool {
 	return p.desired.opening[p.desired.routes[b.hubID()]] > 0
 }
 
-// isOutage reports whether the hub's warning, which may be nil, shows that the route does not work.
+// isOutage reports whether a warning from the hub, which may be nil, means that the route's traffic fails. The
+// route's Programmed condition then becomes false, instead of only showing the warning.
 func (b *binding) isOutage(warning *diagnostic.Problem) bool {
 	if warning == nil {
 		return false
@@ -162,7 +166,9 @@ func (b *binding) destinationProblem() *diagnostic.Problem {
 		"no rule can forward traffic; check that a backend has a weight above 0, and that the rules and RoutePolicies are valid"))
 }
 
-// blocker returns why a backend without targets has none, unless it merely lacks ready Pods.
+// blocker returns the problem that leaves a Service port without targets, such as a refused endpoint or a node port
+// that could not be created. It returns nil if the port merely lacks ready Pods. checkPods prefers this cause to its
+// general message.
 func (p *servicePort) blocker() *diagnostic.Problem {
 	for _, problem := range p.Problems {
 		lacksNodePort := problem.Reason == routing.ReasonCompanionFailed && p.Backend.Port == 0
@@ -174,7 +180,8 @@ func (p *servicePort) blocker() *diagnostic.Problem {
 	return nil
 }
 
-// podProblem checks the route's own backends apart from its policies' authenticators, because requests need both.
+// podProblem returns a problem if none of the route's backends has a ready Pod, or if none of its RoutePolicies'
+// authenticators has. It checks the two groups separately, because a request needs both.
 func (b *binding) podProblem() *diagnostic.Problem {
 	own, authenticators := map[string]backend{}, map[string]backend{}
 	for name, used := range b.backends {

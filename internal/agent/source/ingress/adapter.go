@@ -118,6 +118,8 @@ func showsOtherAddresses(ing *networkingv1.Ingress, route *v1alpha1.Route) bool 
 	return len(route.Status.Addresses) > 0 && !slices.Equal(shownAddresses(ing), route.Status.Addresses)
 }
 
+// Decide tells the sync loop what to do with ing: sync it if it has one of the agent's IngressClasses, and release
+// its Route if it no longer has one or is being deleted. It skips ing if the classes cannot be read.
 func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) syncer.Action {
 	// The cache has synced, so this does not block.
 	classes, err := r.ingressClasses(context.Background())
@@ -211,7 +213,8 @@ func (r *adapter) servedIngresses(ctx context.Context, opts ...client.ListOption
 	return r.listServed(ctx, classes, opts...)
 }
 
-// listServed is like servedIngresses. Each result has one of classes, even if those have changed since.
+// listServed returns the matching Ingresses that the agent serves, with their default annotations. Unlike
+// servedIngresses, it uses the caller's list of classes, so that one reconcile has a consistent view of them.
 func (r *adapter) listServed(ctx context.Context, classes classList, opts ...client.ListOption) ([]*networkingv1.Ingress, error) {
 	list := &networkingv1.IngressList{}
 	if err := r.Tenant.List(ctx, list, opts...); err != nil {

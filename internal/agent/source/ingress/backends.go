@@ -121,7 +121,8 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 	return targets.Backend, nil
 }
 
-// resolve returns the targets for the named backend. It has none if its node port would be a forbidden bypass.
+// resolve returns the targets for the named backend. It returns none, with a problem, if the backend is behind an
+// access restriction and the Tenant forbids the node port through which clients could avoid that restriction.
 func (b *builder) resolve(ctx context.Context, name string, request routing.Request) (routing.Targets, error) {
 	if b.protected.Has(name) {
 		if refusal := routing.RefuseNodePort(b.Defaults.Tenant(), request.Service, request.Port, request.TargetType); refusal != nil {
@@ -191,7 +192,8 @@ func (b *builder) useTargets(targets routing.Targets) {
 	}
 }
 
-// gainsNodePort reports whether route, which may be nil, would move working requests to this node port.
+// gainsNodePort reports whether an update of route, which may be nil, would send requests that work now to a node
+// port that route does not use yet. Such an update waits until the port is open.
 func gainsNodePort(route *v1alpha1.Route, port int32) bool {
 	if route == nil {
 		return false

@@ -36,7 +36,9 @@ func (b *builder) addCertificates(ctx context.Context, ing *networkingv1.Ingress
 	return names, nil
 }
 
-// addCertificate copies one Secret. It returns the name of the copy, or "" if none is usable.
+// addCertificate adds a copy of a TLS Secret to the objects to write to the hub, and returns the copy's name. If the
+// Secret is missing or invalid, it warns and returns the previous copy, so that HTTPS keeps working, or "" if there
+// is none.
 func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, error) {
 	name := hubname.IngressCertificate(key)
 	origin := routing.OriginOf(kindSecret, key)
@@ -71,7 +73,9 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 	return "", nil
 }
 
-// keepLoadedCopies must run after all RouteCertificates of next were added to the dependencies.
+// keepLoadedCopies handles RouteCertificates whose name has changed while their data has not: next keeps the old name
+// until the proxies have had time to load the new copy. Call it after all RouteCertificates of next were added to the
+// dependencies.
 func (b *builder) keepLoadedCopies(ctx context.Context, next *v1alpha1.Route) error {
 	wanted := map[string]*v1alpha1.RouteCertificate{}
 	for _, change := range b.set.Dependencies {
@@ -131,7 +135,9 @@ func (c fallbackCertificate) apply(hosts []v1alpha1.VirtualHost, in ingressnginx
 	}
 }
 
-// checkRedirects reports the hosts that redirect to HTTPS without any certificate, or asks the hub to.
+// checkRedirects warns about the hosts that redirect to HTTPS but have no certificate. The agent cannot see the hub's
+// default certificate, so it sets ExpectsDefaultCertificate on the hosts that may use it, and the hub reports the
+// problem.
 func (b *builder) checkRedirects(ctx context.Context, hosts []v1alpha1.VirtualHost, in ingressnginx.Input, a arbiter) error {
 	hubDecides := hubReportsCertificate(in, a.tenant, a.at.domain)
 
@@ -210,7 +216,8 @@ func (b *builder) reportHostsWithoutCertificate(in ingressnginx.Input, tenant *v
 		diagnostic.List(hosts, 3))
 }
 
-// readCertifiedNames returns the names in the server certificates of spec.tls, by Secret.
+// readCertifiedNames returns the DNS names in the server certificates of spec.tls, by Secret. With
+// them, a host that spec.tls does not list can still get a certificate that is valid for it.
 func (b *builder) readCertifiedNames(ctx context.Context, ing *networkingv1.Ingress) (map[string]sets.Set[string], error) {
 	names := map[string]sets.Set[string]{}
 	for _, key := range ingressnginx.TLSSecretsOf(ing) {

@@ -51,7 +51,8 @@ func routeClaims(o client.Object) []string {
 	return claims
 }
 
-// ownedClaims returns the claims that route records for the namespace of its own Ingress.
+// ownedClaims returns the hosts that route records as owned by the namespace of its Ingress. It omits the hosts that
+// the Ingress only shares with their owner.
 func ownedClaims(route *v1alpha1.Route) []claim {
 	origin, _ := ingressOf(route)
 
@@ -67,7 +68,9 @@ func ownedClaims(route *v1alpha1.Route) []claim {
 	return claims
 }
 
-// extendReservations must run before the agent changes or deletes route, which may be nil.
+// extendReservations renews the namespace's reservation of the hosts that route owns, so that no other namespace can
+// take them while the Ingress is being recreated. It must run before the agent changes or deletes route, which may be
+// nil.
 func (r *adapter) extendReservations(ing *networkingv1.Ingress, route *v1alpha1.Route) {
 	if !r.owns(ing, route) {
 		return
@@ -167,7 +170,9 @@ func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*netw
 	return found, nil
 }
 
-// uses checks what the index cannot know about an Ingress that lists host: its class and its domain.
+// uses reports whether ing, which the index lists under host, really competes for it. The index cannot know whether a
+// wildcard applies with the cluster's domain, or, for the unlisted hosts (""), whether ing is served at the same
+// address.
 func (a arbiter) uses(ctx context.Context, ing *networkingv1.Ingress, host string) (bool, error) {
 	if lb.IsWildcard(host) {
 		return a.listedHosts.get(ing, a.listHosts).Has(host), nil
@@ -219,7 +224,8 @@ func (a arbiter) servingNamespaces(ctx context.Context, host string) (sets.Set[s
 	return namespaces, nil
 }
 
-// currentOwner returns the owner of host, or the zero value. It does not choose one.
+// currentOwner returns the namespace that owns host according to the reservations in memory or, failing that, the
+// Routes in the hub. Unlike owner, it chooses none, and returns the zero value instead.
 func (a arbiter) currentOwner(ctx context.Context, host string) (reservation, error) {
 	c := claimOn(host, a.at)
 	if reserved := a.reservations.get(c); reserved.namespace != "" {
@@ -316,7 +322,9 @@ func hostsByWildcard(ing *networkingv1.Ingress) map[string][]string {
 	return hosts
 }
 
-// admittedByWildcard returns the candidates that may take the requests for host from the wildcard over it.
+// admittedByWildcard filters the Ingresses that compete for host. If another namespace has the wildcard over it, such
+// as *.example.com for a.example.com, a candidate would take requests from that namespace. It then needs consent,
+// unless host is its generated name, or it is older than a wildcard that has no owner yet.
 func (a arbiter) admittedByWildcard(ctx context.Context, host string, candidates []*networkingv1.Ingress) ([]*networkingv1.Ingress, error) {
 	wildcard := routespec.WildcardOver(host)
 	if wildcard == "" {

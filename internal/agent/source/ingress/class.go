@@ -123,7 +123,9 @@ func (c *ingressClass) place(
 	return p
 }
 
-// checkPlacement returns why the settings of c cannot hold for an Ingress with the placement at, or nil.
+// checkPlacement returns why IngressClass c cannot serve an Ingress at the class and address in at, or nil. If all
+// tenants share that address, c cannot set source ranges, addresses or a pool, and it needs the same parameters as
+// the other IngressClass that has the address.
 func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *diagnostic.Problem {
 	if !at.isShared() {
 		return at.unmet
@@ -141,8 +143,9 @@ func (l classList) checkPlacement(c *ingressClass, at placement, tenant *v1alpha
 		"set another loadBalancerClass in the parameters, or give both IngressClasses the same parameters", at.class, holder.Name)
 }
 
-// holder returns the IngressClass whose parameters apply to a shared address that c wants to use: the first that
-// selects the address, or else the first whose Ingresses can select it.
+// holder resolves the competition of IngressClasses for an address that all tenants share, where only one set of
+// parameters can apply. It returns the first class that selects the address, or else the first whose Ingresses can
+// select it, or else c.
 func (l classList) holder(c *ingressClass, at placement, tenant *v1alpha1.Tenant, d syncer.Defaults) *ingressClass {
 	for _, other := range l {
 		if other.place(nil, nil, tenant, d).class == at.class {

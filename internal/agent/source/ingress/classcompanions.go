@@ -41,6 +41,9 @@ func (r *adapter) classCompanionController() syncer.Controller {
 	}
 }
 
+// releaseClassCompanion handles an extra NodePort Service (companion) that the agent created for the authenticator or
+// default backend of an IngressClass. It polls until neither a class nor a proxy needs the companion, and then
+// removes the classes from its users.
 func (r *adapter) releaseClassCompanion(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()

@@ -41,6 +41,8 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 	return errors.Join(errs...)
 }
 
+// deleteCompanions deletes the extra NodePort Services (companions) that the agent created so that proxies can reach
+// backends without a node port.
 func deleteCompanions(ctx context.Context, tenant client.Client) error {
 	labeled, err := syncer.List[*v1.Service](ctx, tenant, &v1.ServiceList{}, client.HasLabels{routing.LabelBackend})
 	if err != nil {

@@ -103,6 +103,8 @@ func releasesObjects(e syncer.WatchEvent[*v1alpha1.Route]) bool {
 	return !keepsCertificates || e.Old.Spec.LoadBalancer != e.Object.Spec.LoadBalancer
 }
 
+// collectAfterCertificate decides when to look for unused hub objects after a RouteCertificate event. A copy of a
+// Secret that an Ingress refers to is probably needed, so its check is deferred and shared with others.
 func (c *collector) collectAfterCertificate(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
 	secret, isCopy := routing.Origin(kindSecret, e.Object)
 	switch {
@@ -201,8 +203,9 @@ func (c *collector) keepForRoutes(unused garbage, routes map[syncer.Key]*v1alpha
 	}
 }
 
-// keepReplaced removes a RouteCertificate from unused if Routes use another copy of its Secret, until proxies
-// have applied those Routes and have had recheckInterval to finish their requests.
+// keepReplaced delays the deletion of an old copy of a Secret after Routes have switched to another copy. It removes
+// the old copy from unused until proxies have applied those Routes and have had recheckInterval to finish their
+// requests.
 func (c *collector) keepReplaced(
 	unused garbage, certificates map[syncer.Key]*v1alpha1.RouteCertificate, routes map[syncer.Key]*v1alpha1.Route,
 ) {
@@ -235,7 +238,9 @@ func (c *collector) keepReplaced(
 	}
 }
 
-// keepForIngresses removes the objects that Ingresses need from unused.
+// keepForIngresses removes the LoadBalancers and RouteCertificates that served Ingresses need from unused, so that
+// they are not deleted. No Route may refer to them yet, because a Route is written last and can be lost in a hub
+// restore.
 func (c *collector) keepForIngresses(ctx context.Context, unused garbage, routes map[syncer.Key]*v1alpha1.Route, tenant *v1alpha1.Tenant) error {
 	classes, err := c.ingressClasses(ctx)
 	if err != nil {

@@ -77,6 +77,8 @@ type builder struct {
 	settled bool
 }
 
+// Desired returns the hub objects for an Ingress, and a function that reports the result of writing them. current is
+// the Route that has the Ingress's hub name, or nil. snapshot is set after a hub restore.
 func (r *adapter) Desired(
 	ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot,
 ) (syncer.Objects, syncer.ReportFunc, error) {
@@ -330,8 +332,9 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	return route, nil
 }
 
-// closeRoute returns the current Route with rules that refuse all requests, or nil if there is none. Unlike a
-// deletion, that keeps the address, the DNS records and the owners of the hosts.
+// closeRoute handles an Ingress whose IngressClass cannot be used, for the reason in refusal. It returns the current
+// Route with rules that refuse all requests. Unlike a deletion, that keeps the address, the DNS records and the
+// owners of the hosts. It returns nil if there is no Route, or if another IngressClass now has the shared address.
 func (b *builder) closeRoute(refusal string, tenant *v1alpha1.Tenant) *v1alpha1.Route {
 	b.problems.Add(feedback.ReasonInvalidIngressClass, "The Ingress is not served because IngressClass %s cannot be used: %s",
 		b.class.Name, refusal)

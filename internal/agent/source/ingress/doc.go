@@ -1,9 +1,12 @@
-// Package ingress syncs Ingresses to Routes in the hub.
+// Package ingress syncs Ingresses to Routes in the hub, so that a tenant needs no ingress controller of its
+// own. Start reading at builder.build in desired.go.
 //
 // Each Ingress owns one Route and the TargetGroups of its Pod backends. Ingresses share three kinds
 // of object: a LoadBalancer per class, a RouteCertificate per Secret, and a companion NodePort
 // Service per backend port. Any Ingress that needs such an object writes it. The collector deletes
 // the shared objects in the hub, and a companion is deleted by its last owner.
+//
+// As in ingress-nginx, a canary is an Ingress that takes some of the requests of another, its main Ingress.
 //
 // # Stages
 //

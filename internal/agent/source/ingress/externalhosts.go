@@ -110,7 +110,9 @@ func (b *builder) resolveExternalName(
 	return backend, err
 }
 
-// resolveHost returns the backend with the given name for a host, or else the cause and fix.
+// resolveHost returns the backend for a host that auth-url, mirror-target or an ExternalName Service names. A host
+// that is the DNS name of a Service leads to that Service's targets, and any other host to its own addresses. If the
+// host cannot be used, problem gives the cause and the fix.
 func (b *builder) resolveHost(ctx context.Context, name, host string, port int32) (_ v1alpha1.RouteBackend, problem string, _ error) {
 	if key, certain := ingressnginx.ServiceNamedBy(host); key.Name != "" {
 		svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, key)

@@ -19,7 +19,9 @@ import (
 // As in ingress-nginx, TLS, regular expressions, aliases and server snippets are properties of a host. This file
 // finds the other Ingresses of a host, for ingressnginx.MergeHosts.
 
-// readNeighbors sets in.Hosts, and reports the paths that only another controller serves.
+// readNeighbors finds the other Ingresses that list the same hosts (neighbors), and merges their host-wide settings,
+// such as TLS and aliases, into in.Hosts. It also warns if an Ingress of another controller has further paths on a
+// host, because requests to Fairlead's address bypass those.
 func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a arbiter) error {
 	hosts := ingressnginx.RuleHosts(in.Main)
 	if ingressnginx.ServesUnlistedHosts(in.Main) {
@@ -56,9 +58,10 @@ func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a a
 	return b.checkInheritedAliases(ctx, in, a)
 }
 
-// checkInheritedAliases adds the verdicts for the aliases of the neighbors, which report their own conflicts. Both
-// namespaces need the right to use such a name. Otherwise, a guest on one host could add that host's paths, denials and
-// headers to every other host of its owner.
+// checkInheritedAliases decides whether the Ingress may serve the server aliases that it inherits from other
+// Ingresses of the same host. Both its own namespace and the one that declares the alias must be allowed to use that
+// name. Otherwise, a namespace that may share one host could add that host's paths, denials and headers to every
+// other host of the owner. The declaring Ingress reports any conflict.
 func (b *builder) checkInheritedAliases(ctx context.Context, in *ingressnginx.Input, a arbiter) error {
 	var names []string
 	for _, alias := range in.Hosts.InheritedAliases() {
@@ -97,8 +100,9 @@ func (r *adapter) ingressesOfHost(
 	return served, foreign, nil
 }
 
-// contributors returns the Ingresses whose settings for host apply to main. They may use the host, and
-// have the same address. served holds all served Ingresses that list it, and owner is its namespace.
+// contributors returns the other Ingresses whose host-wide settings, such as TLS, also apply to main on host. They
+// must be allowed to use the host, and be served at the same address. served holds all served Ingresses that list
+// host, and owner is the namespace that owns it.
 func (a arbiter) contributors(
 	ctx context.Context, main *networkingv1.Ingress, host, owner string, served []*networkingv1.Ingress,
 ) ([]*networkingv1.Ingress, error) {
@@ -154,8 +158,9 @@ func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*n
 	return keys
 }
 
-// originalsOf returns the hosts that may have an alias among names, or under a wildcard among them. Their Ingresses
-// inherit that alias without listing it, so they also depend on the consent for it.
+// originalsOf returns the rule hosts of the Ingresses that have server aliases and list one of names, or a host under
+// a wildcard among names. Other Ingresses of those hosts inherit the aliases without listing them, so they must also
+// be reconciled when the sharing of names changes.
 func (r *adapter) originalsOf(ctx context.Context, names []string) []string {
 	originals := sets.New[string]()
 	seen := sets.New[client.ObjectKey]()

@@ -171,7 +171,9 @@ func (r *adapter) members(ctx context.Context, class *ingressClass, namespace st
 	return named(class.Name)
 }
 
-// inheriting returns the Ingresses that may get a reference from their class. namespace is that of its target.
+// inheriting returns the Ingresses that may depend on an object only through their IngressClass, such as its default
+// certificate or a Secret in its default annotations. referenceIndex does not list these. reference is the object's
+// index value, and namespace is its namespace.
 func (r *adapter) inheriting(ctx context.Context, reference, namespace string) []syncer.Key {
 	classes, err := r.ingressClasses(ctx)
 	if err != nil && ctx.Err() == nil {

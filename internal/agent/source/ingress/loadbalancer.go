@@ -13,7 +13,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
-// addLoadBalancer adds the LoadBalancer of a class to the dependencies.
+// addLoadBalancer adds the LoadBalancer that provides the Ingress's address to the objects to write. All Ingresses
+// with the same IngressClass and LoadBalancerClass share it, and each of them writes it.
 func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1alpha1.Tenant) error {
 	name := LoadBalancerName(b.class.origin(class).Name)
 	current, err := syncer.Get[*clusterv1.LoadBalancer](ctx, b.hub, b.HubKey(name))
@@ -68,8 +69,9 @@ func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *
 	return nil, nil
 }
 
-// withoutReplacedIPs drops the addresses that a replacement class cannot allocate. An Ingress still shows
-// them if its Route has moved before the hub accepted the new LoadBalancer. class may be nil.
+// withoutReplacedIPs filters the addresses that a new LoadBalancer requests back. If the Tenant's
+// spec.classReplacements moves Ingresses to class, they can still show the old class's addresses, because a Route can
+// move before the hub accepts the new LoadBalancer. It drops those outside the ranges of class, which may be nil.
 func withoutReplacedIPs(ips []string, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) []string {
 	if class == nil || len(class.Status.AddressRanges) == 0 {
 		return ips

@@ -46,7 +46,9 @@ func LoadBalancerName(origin string) string {
 
 func ingressOf(o metav1.Object) (syncer.Key, bool) { return routing.Origin(kindIngress, o) }
 
-// sharedOrigins returns the origins of the hub objects that an Ingress and its canaries may use.
+// sharedOrigins returns the origins of the hub objects that the Route of main, or of one of its canaries, may refer
+// to: main's TargetGroups, the LoadBalancer, and the copies of Secrets. syncer.Writer checks references against them,
+// because names in the hub can collide.
 func (c *ingressClass) sharedOrigins(main *networkingv1.Ingress, class string) []string {
 	origins := []string{
 		routing.OriginOf(kindIngress, client.ObjectKeyFromObject(main)),

@@ -23,7 +23,8 @@ func usedNodePorts(o client.Object) (ports []string) {
 	return ports
 }
 
-// gateNodePorts removes the targets of the backends whose node ports are not open yet.
+// gateNodePorts removes the targets of the backends whose node ports kube-proxy has not opened yet, so that proxies
+// send no requests to a closed port. It requeues the Ingress to add the targets later.
 func (b *builder) gateNodePorts(ctx context.Context, backends []v1alpha1.RouteBackend) {
 	gate := routing.NodePortGate{
 		Current: b.route,

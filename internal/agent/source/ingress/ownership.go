@@ -39,7 +39,8 @@ type verdict struct {
 	restricted bool
 }
 
-// recordOwners sets the owner of each virtual host whose hostnames all have the same one.
+// recordOwners stores in each virtual host the namespace that owns its hostnames, if they all have the same owner.
+// The Route then proves who used a host first, even after the agent restarts.
 func (b *builder) recordOwners(hosts []v1alpha1.VirtualHost) {
 	for i := range hosts {
 		owners := sets.New[string]()
@@ -79,7 +80,9 @@ func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
 	return names
 }
 
-// claimHosts sets b.verdicts, in.Access, and the generated name in in.Hostname. It reports the conflicts.
+// claimHosts decides which of its hostnames the Ingress may serve. A hostname belongs to the first namespace that
+// uses it, and others need that namespace's consent. It stores the decisions in b.verdicts and in.Access, sets the
+// generated name in in.Hostname, and reports the conflicts.
 func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRoute *v1alpha1.Route, a arbiter) error {
 	hostname, err := a.generatedHostname(ctx, in.Main, mainRoute)
 	if err != nil {
@@ -115,7 +118,8 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 	return nil
 }
 
-// checkHosts adds the missing verdicts for hosts to b.verdicts and in.Access.
+// checkHosts decides whether the Ingress's namespace may use each of hosts, and adds the results to b.verdicts and
+// in.Access. It skips the hosts that are already decided.
 func (b *builder) checkHosts(ctx context.Context, in *ingressnginx.Input, a arbiter, hosts []string) error {
 	for _, host := range hosts {
 		if _, known := in.Access[host]; known {
@@ -156,7 +160,8 @@ func (a arbiter) generatedHostname(ctx context.Context, ing *networkingv1.Ingres
 	return preferred, nil
 }
 
-// checkHost decides whether ing may use host.
+// checkHost decides whether ing may use host. It may if its namespace owns the host or has the owner's consent. A
+// host without an owner is reserved for that namespace, unless another namespace's wildcard covers it.
 func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
 	owner, err := a.owner(ctx, host)
 	if err != nil {
@@ -220,6 +225,9 @@ func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingres
 	return &refusal, err
 }
 
+// deny returns the verdict that refuses ing a host which another namespace owns. holders are that namespace's
+// Ingresses for the host, oldest first. It also records the conflict, so that ing is reconciled again when another
+// Ingress of its own namespace changes.
 func (a arbiter) deny(
 	ctx context.Context, ing *networkingv1.Ingress, host string, owner reservation, holders []*networkingv1.Ingress,
 ) (verdict, error) {
@@ -329,7 +337,8 @@ func keepsClaims(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
 		equality.Semantic.DeepEqual(e.Old.Spec, e.Object.Spec)
 }
 
-// possibleGuests returns the Ingresses of other namespaces that need the consent of ing.
+// possibleGuests returns the Ingresses of other namespaces that list a host of ing, or a host under one of its
+// wildcards. They may depend on its sharing-namespaces annotation, so they are reconciled when ing changes.
 func (r *adapter) possibleGuests(ctx context.Context, ing *networkingv1.Ingress) []syncer.Key {
 	hosts := ingressnginx.ListedHosts(ing, "")
 

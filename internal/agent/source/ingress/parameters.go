@@ -76,7 +76,9 @@ func inBackground(run func(context.Context, cache.Cache, requestQueue)) syncer.W
 	}}
 }
 
-// discoverParameters returns when IngressClassParameters are cached, or ctx is done.
+// discoverParameters retries until IngressClassParameters are cached, or ctx is done. An older installation can lack
+// their CRD or the permission to list them. If that answer persists, it is recorded in r.discovery, so that the
+// IngressClasses stop waiting.
 func (r *adapter) discoverParameters(ctx context.Context, c cache.Cache, _ requestQueue) {
 	var refusedFor time.Duration
 	var previous metav1.StatusReason
@@ -202,7 +204,9 @@ func (r *adapter) readImplicitParameters(ctx context.Context, class *ingressClas
 	return nil
 }
 
-// checkImplicitParameters marks a class as pending unless the API server confirms that it has no parameters.
+// checkImplicitParameters covers the time before IngressClassParameters are cached, when the class "fairlead" may
+// have parameters that restrict access. It asks the API server, and marks the class as pending, which postpones its
+// Ingresses, unless there are none.
 func (r *adapter) checkImplicitParameters(ctx context.Context, classes classList) {
 	for _, class := range classes {
 		if class.mayHaveParameters {
@@ -257,6 +261,8 @@ func (r *adapter) parametersController() syncer.Controller {
 	}
 }
 
+// reportParameters updates the Accepted condition of every IngressClassParameters object. It repeats periodically,
+// because the result also depends on objects that its controller does not watch.
 func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
@@ -294,6 +300,8 @@ func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (re
 	return recheck, errors.Join(errs...)
 }
 
+// setAccepted sets the Accepted condition of parameters: false if they are invalid, or if they cannot apply to the
+// address of an IngressClass that uses them. Unused parameters are checked as if one class used them.
 func (r *adapter) setAccepted(parameters *ingressv1.IngressClassParameters, classes classList, tenant *v1alpha1.Tenant) {
 	set := conditions.Setter(&parameters.Status.Conditions, parameters.Generation)
 

@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
+// preparePasswords copies the password file that the annotation auth-secret names to a RouteCertificate, for basic
+// authentication. If the Secret is unusable, it records the cause in p.Refusals and deletes the previous copy.
 func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
 	if needs.PasswordSecret == "" {
 		return nil
@@ -56,7 +58,9 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 	return nil
 }
 
-// prepareExternalAuth finds the authenticator in auth-url. mainRoute may be nil.
+// prepareExternalAuth finds the server that the annotation auth-url names, which approves or denies each request. If
+// the URL uses the request's own host, it only checks that an Ingress can answer there. A canary reuses the backend
+// in mainRoute, the Route of its main Ingress, which may be nil.
 func (b *builder) prepareExternalAuth(
 	ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route, needs *ingressnginx.Needs,
 ) error {
@@ -77,6 +81,9 @@ func (b *builder) prepareExternalAuth(
 	return b.prepareAuthenticator(ctx, p, needs)
 }
 
+// prepareAuthenticator records in p how proxies reach the host in auth-url: through the rules of an Ingress that
+// serves that host, or else as an extra backend. If the host or its CA Secret cannot be used, it records the cause in
+// p.Refusals.
 func (b *builder) prepareAuthenticator(ctx context.Context, p *ingressnginx.Prepared, needs *ingressnginx.Needs) error {
 	byRule, err := b.servedByIngress(ctx, needs.Authenticator.Host)
 	if err != nil {
@@ -140,7 +147,9 @@ func (b *builder) authenticatorTLS(ctx context.Context, p *ingressnginx.Prepared
 	return &v1alpha1.BackendTLS{ServerName: needs.Authenticator.Host, CABundle: bundle}, nil
 }
 
-// prepareClientAuth leaves p.ClientAuth nil if clients cannot be verified. The proxies then close the hosts.
+// prepareClientAuth reads the CA certificates and revocation list that the annotation auth-tls-secret names, with
+// which proxies verify client certificates. If the Secret is unusable, p.ClientAuth stays nil and p.Refusals has the
+// cause. The proxies then refuse requests for the hosts.
 func (b *builder) prepareClientAuth(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
 	const annotation = "auth-tls-secret"
 	if needs.ClientCASecret == "" {

@@ -23,6 +23,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+// prepareBackendTLS reads the Secret that the annotation proxy-ssl-secret names. Proxies verify the backends with its
+// ca.crt, and present its client certificate if it has one. If the Secret is unusable, it records the cause in
+// p.Refusals.
 func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepared, namespace string, needs *ingressnginx.Needs) error {
 	const annotation = "proxy-ssl-secret"
 	if needs.BackendCASecret == "" {
@@ -67,7 +70,8 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepare
 const needsPodTargets = "a node port chooses another Pod for each connection; set the annotation " +
 	v1alpha1.AnnotationTargetType + " to Pod, join with --tunnel, or remove the affinity"
 
-// checkAffinity refuses affinity for Services that are reached through node ports.
+// checkAffinity records a refusal in p if the Ingress requests session affinity for a Service that is reached through
+// a node port. kube-proxy chooses the Pod there, so the proxies cannot keep a client on one Pod.
 func (b *builder) checkAffinity(ctx context.Context, p *ingressnginx.Prepared, affinity *v1alpha1.Affinity) error {
 	if affinity == nil {
 		return nil
@@ -93,7 +97,9 @@ func (b *builder) checkAffinity(ctx context.Context, p *ingressnginx.Prepared, a
 	return nil
 }
 
-// prepareMirror resolves the server of m. mainRoute may be nil.
+// prepareMirror adds a backend for m, the server in the annotation mirror-target, which gets a copy of each request.
+// An unusable server causes only a warning. A canary reuses the backend in mainRoute, the Route of its main Ingress,
+// which may be nil.
 func (b *builder) prepareMirror(ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route, m ingressnginx.Server) error {
 	if m.Host == "" {
 		return nil
@@ -120,7 +126,9 @@ func (b *builder) prepareMirror(ctx context.Context, p *ingressnginx.Prepared, m
 	return nil
 }
 
-// prepareFallback resolves the Service in the annotation default-backend. mainRoute may be nil.
+// prepareFallback adds a backend for the Service in the annotation default-backend, and records which Services of the
+// Ingress have no ready endpoints, so that it can answer in their place. An unusable Service causes only a warning. A
+// canary reuses the backend in mainRoute, which may be nil.
 func (b *builder) prepareFallback(
 	ctx context.Context, p *ingressnginx.Prepared, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, name string,
 ) error {
@@ -166,7 +174,9 @@ func (b *builder) reportUnusableFallback(causeAndFix string) {
 	b.problems.Add(feedback.ReasonInvalidBackend, "The annotation %sdefault-backend has no effect because %s", ingressnginx.Prefix, causeAndFix)
 }
 
-// prepareClassBackend resolves the default backend of the class. mainRoute may be nil.
+// prepareClassBackend adds a backend for the Service in spec.defaultBackend of the IngressClass's parameters. If that
+// Service is unusable or has no ready endpoints, it only warns. A canary reuses the backend in mainRoute, the Route
+// of its main Ingress, which may be nil.
 func (b *builder) prepareClassBackend(ctx context.Context, p *ingressnginx.Prepared, mainRoute *v1alpha1.Route) error {
 	ref := b.class.spec.DefaultBackend
 	if ref == nil {

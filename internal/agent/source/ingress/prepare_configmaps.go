@@ -25,7 +25,8 @@ const (
 
 var errLargeConfigMap = errors.New("the ConfigMap is too large")
 
-// prepareConfigMaps refuses a ConfigMap that the agent may not read, because an error would hold back the
+// prepareConfigMaps reads the ConfigMaps with headers that the annotations of ing name into p. A ConfigMap that is
+// too large or that the agent may not read is recorded as a refusal. Returning an error instead would hold back the
 // other changes to the Ingress, including new restrictions.
 func (b *builder) prepareConfigMaps(ctx context.Context, p *ingressnginx.Prepared, ing *networkingv1.Ingress) error {
 	p.ConfigMaps = ingressnginx.ConfigMaps{}

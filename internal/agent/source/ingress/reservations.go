@@ -48,8 +48,8 @@ func (r *reservations) get(c claim) reservation {
 	return current
 }
 
-// reserve starts or extends a reservation, unless another namespace has one. It returns the one in effect.
-// A namespace that exceeds maxReservations loses its oldest one.
+// reserve keeps the hostname c for a namespace for the next reservationPeriod, unless another namespace has reserved
+// it. It returns the reservation in effect. A namespace that exceeds maxReservations loses its oldest one.
 func (r *reservations) reserve(c claim, namespace string) reservation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,7 +71,8 @@ func (r *reservations) reserve(c claim, namespace string) reservation {
 	return renewed
 }
 
-// add requires that c has no entry.
+// add stores a reservation for c, which must have none, and evicts the namespace's oldest one if it exceeds
+// maxReservations. The caller must hold r.mu.
 func (r *reservations) add(c claim, added reservation) {
 	if r.byClaim == nil {
 		r.byClaim = map[claim]queuedReservation{}

@@ -49,7 +49,8 @@ func (o observation) hasOutage() bool {
 	return failing || o.lacksPods || o.lacksBackends() || translate.ServesNothing(o.route.Spec.VirtualHosts)
 }
 
-// withCauses replaces the symptoms that the hub reports if the agent knows their cause.
+// withCauses returns the hub's problems for a Route, adjusted by what the agent knows about their cause. For example,
+// it turns "targets unreachable" into "no ready Pod", and drops a symptom whose cause has its own event.
 func (o observation) withCauses(fromHub feedback.Problems) (out feedback.Problems) {
 	for _, p := range fromHub {
 		isUnreachable := p.Reason == clusterv1.ReasonTargetsUnreachable || p.Reason == clusterv1.ReasonBackendFailing
@@ -135,6 +136,8 @@ func (b *builder) addresses() []string {
 	return shownAddresses(b.ingress)
 }
 
+// observe collects what is known about the Ingress after the writes to the hub, from which advance derives the
+// events. It includes the Route only if that has the desired spec, because its status is otherwise outdated.
 func (b *builder) observe(result syncer.Result) observation {
 	now := observation{
 		problems:        b.problems,
@@ -159,7 +162,9 @@ func (b *builder) observe(result syncer.Result) observation {
 	return now
 }
 
-// advance returns the outcome that follows last, and the events for the difference.
+// advance decides which events an Ingress gets after a reconcile. It compares now with last, which was already
+// reported, and returns the new state to remember, a warning for each new problem, and a Normal event if the Ingress
+// is ready and its addresses, hosts or warnings have changed.
 func advance(last outcome, now observation) (outcome, []syncer.Event) {
 	next := outcome{
 		own:   now.problems,

@@ -16,7 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// delaysCreation reports whether the Ingress gets no Route until its node ports are open. desired may be nil.
+// delaysCreation reports whether to postpone a new Ingress's Route until its node ports are open. The Route could
+// otherwise take over requests that another Ingress serves, and fail them. A Route that adds a restriction, or that
+// other Ingresses rely on, does not wait. desired may be nil.
 func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (bool, error) {
 	if desired == nil || b.route != nil || b.addressWait == 0 {
 		return false, nil
@@ -59,7 +61,8 @@ func (a arbiter) takesOverRequests(ctx context.Context, desired *v1alpha1.Route)
 	return false, nil
 }
 
-// isNeededByOthers reports whether other Ingresses may already rely on desired.
+// isNeededByOthers reports whether other Ingresses may already rely on the new Route desired, so that it must not be
+// delayed: it may serve their authenticator, or it has the first certificate for their host.
 func (a arbiter) isNeededByOthers(ctx context.Context, desired *v1alpha1.Route) (bool, error) {
 	hasCertificate := func(host v1alpha1.VirtualHost) bool { return host.Certificate != "" }
 

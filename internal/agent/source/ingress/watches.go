@@ -37,7 +37,9 @@ func nameReference(name string) string { return "name/" + name }
 // canaryReference finds the canaries in a namespace. Any other Ingress there may be their main Ingress.
 func canaryReference(namespace string) string { return "canary/" + namespace }
 
-// references returns keys for the things that an Ingress depends on.
+// references returns the values under which referenceIndex lists an Ingress: its name, class and hosts, and the
+// Services, Secrets and ConfigMaps that it uses. Watch handlers look these up to find the Ingresses that a change
+// affects.
 func references(o client.Object) []string {
 	ing := o.(*networkingv1.Ingress)
 	refs := []string{nameReference(ing.Name), classReference(className(ing))}

@@ -132,6 +132,8 @@ func (*adapter) Observe(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool {
 	return e.Type == syncer.Deleted && !contract.IsMoving(e.Object)
 }
 
+// Decide tells the sync loop what to do with the hub's copy of l: sync it while l targets Machines, leave it in place
+// during clusterctl move, and otherwise release it if l has the agent's finalizer.
 func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 	switch {
 	case l.DeletionTimestamp == nil && ShouldMirror(l):
@@ -164,6 +166,9 @@ func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) 
 	return syncer.CacheTimeout, r.patchLocal(ctx, l, next, false)
 }
 
+// Desired returns the hub's copies of the management cluster's LoadBalancer l and its TargetGroups, and a function
+// that copies the hub's status back to l. have is the existing copy, or nil. If l cannot be copied, for example
+// because of a name conflict or an unsuitable class, the Mirrored condition says why.
 func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (set syncer.Objects, report syncer.ReportFunc, err error) {
 	of, want := Key(l), NewDesired(l, have)
 	var problem *diagnostic.Problem

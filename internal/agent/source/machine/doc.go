@@ -11,5 +11,6 @@
 // the hub's TargetGroup is up to date. If the hub was replaced, its reports only count once its
 // proxies serve the LoadBalancer.
 //
-// The functions perform no I/O and do not modify their arguments.
+// The functions in the drawing perform no I/O and do not modify their arguments. Start reading at
+// adapter.Desired, which connects the first three to the sync loop. hub.go serves the Machine controllers.
 package machine

@@ -22,6 +22,8 @@ type healthReporter struct {
 	eventName    string    // name of the warning event, once emitted
 }
 
+// Reconcile emits a warning event once all Nodes have failed the proxies' health check for syncer.ReportDelay, and a
+// Normal event when one recovers.
 func (r *healthReporter) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {

@@ -78,6 +78,9 @@ func NewPortProber(env *syncer.Env) syncer.NodePorts {
 	}
 }
 
+// Wait implements syncer.NodePorts. It returns 0 once the agent need not wait for kube-proxy to open port, and
+// otherwise when to ask again. It does not block: the first call starts a wait in the background, and a change in the
+// state of the port's Pods restarts it.
 func (p *portProber) Wait(port syncer.NodePort) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,6 +110,8 @@ func (p *portProber) Wait(port syncer.NodePort) time.Duration {
 	}
 }
 
+// start begins the wait for a node port. With ready Pods, it probes the port in the background, unless the Service
+// has disabled probes. Without ready Pods, a probe cannot succeed, so the wait lasts until its timeout.
 func (p *portProber) start(port syncer.NodePort) *portWait {
 	timeout := portTimeout
 	if port.Pods == syncer.PodsUnknown {
@@ -128,7 +133,9 @@ func (p *portProber) start(port syncer.NodePort) *portWait {
 	return &portWait{pods: port.Pods, started: time.Now(), done: ctx.Done(), stop: cancel}
 }
 
-// probe returns when no Node of the sample is worth waiting for, or when ctx is done.
+// probe connects to a node port on a sample of the Nodes until kube-proxy has opened it on all of them, or ctx is
+// done. It keeps trying a Node that refuses the connection, but gives up on one that has not answered within
+// silenceTimeout.
 func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
 	started := time.Now()
 	settled := sets.New[netip.AddrPort]()
@@ -181,7 +188,8 @@ func (p *portProber) connectToAll(ctx context.Context, protocol v1.Protocol, add
 	return results
 }
 
-// portAddresses returns a stable sample of the addresses at which proxies use a port. It sorts groups.
+// portAddresses returns up to maxPortAddresses addresses on which to probe a node port. They belong to Nodes that get
+// traffic from the proxies. It sorts groups in place, so that repeated calls choose the same sample.
 func portAddresses(groups []*v1alpha1.TargetGroup, port syncer.NodePort) []netip.AddrPort {
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
 

@@ -15,8 +15,9 @@ import (
 // withdrawalDelay lets proxies apply the last switch to the tunnel before they lose the Nodes.
 const withdrawalDelay = 10 * time.Second
 
-// hiddenByTunnel reports whether no Node may be published, and when to check again. Nodes are the last to
-// go in a switch to the tunnel, and the first to return.
+// hiddenByTunnel reports whether to remove all Nodes from the hub's TargetGroups, and when to check again. A cluster
+// behind a tunnel uses only Pod targets. During the switch to a tunnel, the Nodes stay until no LoadBalancer or Route
+// has selected them for withdrawalDelay. They return as soon as the tunnel is turned off.
 func (r *nodes) hiddenByTunnel(ctx context.Context, groups []*v1alpha1.TargetGroup) (bool, time.Duration, error) {
 	tenant := r.Defaults.Tenant()
 	if !r.Tunneled() || (tenant != nil && !tenant.Spec.Tunnel) {

@@ -88,6 +88,8 @@ func (r *adapter) Watches() []syncer.Watch {
 	)
 }
 
+// Observe records what a later sync cannot see in the Service itself, such as the time of an edit or a change of
+// externalTrafficPolicy to Local. It reports whether the event is an observed deletion.
 func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	s := e.Object
 	_, ours := r.filter.Class(s)
@@ -145,9 +147,9 @@ func (r *adapter) Prepare(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	return 0, nil
 }
 
-// clearsStatusFirst reports whether s must stop showing its address before the replacement of l continues.
-// The next LoadBalancer would insist on that address. For a Service that becomes internal, the deletion
-// of l does not wait.
+// clearsStatusFirst reports whether s must stop showing its address before its LoadBalancer l is replaced for a
+// change of class. The next LoadBalancer would otherwise request that address again. For a Service that becomes
+// internal, l is deleted first, because its address may be public.
 func (r *adapter) clearsStatusFirst(s *v1.Service, l *clusterv1.LoadBalancer) bool {
 	if l == nil || !serviceclaim.CreatedFrom(l, s) {
 		return false
@@ -156,6 +158,8 @@ func (r *adapter) clearsStatusFirst(s *v1.Service, l *clusterv1.LoadBalancer) bo
 	return selection.replace && (selection.request.InternalBy() == "" || l.DeletionTimestamp != nil)
 }
 
+// Decide tells the sync loop whether to sync, release or prune the LoadBalancer of s. It also releases a LoadBalancer
+// that cannot switch to the Service's new class in place, so that a later sync creates another.
 func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action {
 	switch serviceclaim.Decide(r.filter, s, l) {
 	case serviceclaim.Ignore:
@@ -174,6 +178,9 @@ func nameConflictMessage(name string) string {
 		"rename the Service or contact the hub administrator", name)
 }
 
+// Desired returns the hub objects for s, and a function that reports the result of writing them in the Service's
+// status. l is the existing LoadBalancer, or nil. If l belongs to another Service, nothing is written to the hub, and
+// s reports a name conflict.
 func (r *adapter) Desired(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot,
 ) (syncer.Objects, syncer.ReportFunc, error) {

@@ -30,8 +30,9 @@ type adoptions struct {
 	keys sets.Set[syncer.Key] // nil until the Services have been listed
 }
 
-// excludeUnadopted keeps a Service without an address from getting one that another Service shows,
-// regardless of the order in which the hub processes them.
+// excludeUnadopted protects addresses during a migration, when Services show addresses that the hub has not allocated
+// to them yet. If s has no address, it lists those addresses in spec.excludedAddresses, so that s cannot get one of
+// them by being processed first.
 func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired) error {
 	if l != nil && len(l.Status.Addresses) > 0 {
 		return nil

@@ -79,7 +79,9 @@ func (r *adapter) canSwitchInPlace(previous, next string) bool {
 	return proxied && (wasProxied || !known)
 }
 
-// setClass applies a selection. l is the existing LoadBalancer, or nil.
+// setClass writes the selected class into the desired LoadBalancer, and warns about requests that it overrides. If
+// the Service asks for an internal address and l may have a public one, or there is no internal class, it closes all
+// ports. l is the existing LoadBalancer, or nil.
 func (w *Desired) setClass(selection classSelection, l *clusterv1.LoadBalancer) {
 	request, choice := selection.request, selection.choice
 	current := lbclass.CurrentOf(l)

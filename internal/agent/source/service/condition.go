@@ -168,6 +168,8 @@ func portProblems(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) 
 	return out
 }
 
+// portProblem returns why a Service port is not served, or nil. It checks the agent's own problems first, and then
+// the port's error in the status of l, which may be nil.
 func portProblem(p v1.ServicePort, problems []Problem, l *clusterv1.LoadBalancer) *Problem {
 	protocol := p.Protocol
 	if protocol == "" {

@@ -8,7 +8,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// verifyNodePortEndpoints verifies the custom endpoints that the node ports of s forward to.
+// verifyNodePortEndpoints checks the custom EndpointSlices of a Service with node port targets. kube-proxy forwards
+// to whatever they list, so the caller closes the Service's ports if an endpoint is not allowed.
 func (r *adapter) verifyNodePortEndpoints(ctx context.Context, s *v1.Service) (podtargets.VerifiedEndpoints, error) {
 	if r.Pods == nil {
 		return podtargets.VerifiedEndpoints{}, nil

@@ -14,7 +14,8 @@ import (
 // metalLBPoolAnnotation is where MetalLB records the pool of a Service's addresses.
 const metalLBPoolAnnotation = "metallb.io/ip-allocated-from-pool"
 
-// takeOver requests exactly the addresses in the status of s.
+// takeOver requests exactly the addresses that another load balancer, such as MetalLB, has published in the status of
+// s, so that Fairlead can serve them without a change for clients.
 func (w *Desired) takeOver(s *v1.Service) {
 	w.Annotations[v1alpha1.AnnotationTakenOver] = "true"
 
@@ -26,7 +27,8 @@ func (w *Desired) takeOver(s *v1.Service) {
 	}
 }
 
-// adoptsAddresses reports whether the agent is about to manage a status that another controller wrote.
+// adoptsAddresses reports whether the agent is about to manage a status.loadBalancer that another controller wrote,
+// as in a migration. The agent then records those addresses in an annotation, so that Cleanup leaves them in place.
 func adoptsAddresses(s *v1.Service, at serviceclaim.PublishMode) bool {
 	if at != serviceclaim.InStatus || len(s.Status.LoadBalancer.Ingress) == 0 {
 		return false

@@ -69,6 +69,8 @@ const (
 	publishedForDirect
 )
 
+// publicationOf reports whether the agent has published the addresses of s for NAT, for direct forwarding, or not at
+// all. That tells chooseForwarding whether s may have clients, even if its LoadBalancer was lost.
 func publicationOf(s *v1.Service, at serviceclaim.PublishMode) publication {
 	shown := serviceclaim.PublishedIngress(s, at)
 	switch {
@@ -209,9 +211,9 @@ func keepEBPFCause(f, recorded forwarding, obstacle string) forwarding {
 	return f
 }
 
-// directRequest returns a text that changes whenever direct forwarding should be probed again. It is ""
-// if s has no use for it. If it is requestImpossible, obstacle is the cause and its remedy.
-// needsNodePorts is the result of the function of that name.
+// directRequest returns a fingerprint of the settings for direct forwarding. The agent stores it in the LoadBalancer,
+// and tests the network again when it changes. It is "" if s has no use for direct forwarding. If it is
+// requestImpossible, obstacle is the cause and its remedy. needsNodePorts is the result of the function of that name.
 func directRequest(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBalancerClass, needsNodePorts bool) (request, obstacle string) {
 	if f.Fronts(s) || !podtargets.IsLocal(s) && !forcesDirect(class) {
 		return "", ""

@@ -14,8 +14,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// planForwarding decides how s is forwarded with the named class, which may be "". obstacle is as in
-// directRequest. l is the existing LoadBalancer, or nil.
+// planForwarding decides between NAT and direct forwarding for s in the named class, which may be "". It gathers the
+// input for chooseForwarding, and supervises the probe that tests direct forwarding. If a setting rules out direct
+// forwarding, obstacle explains that to the user. l is the existing LoadBalancer, or nil.
 func (r *adapter) planForwarding(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, className string,
 ) (f forwarding, obstacle string, err error) {
@@ -84,8 +85,9 @@ func elapsedWhile(timers *syncer.Timers, key syncer.Key, condition bool) time.Du
 	return timers.Start(key)
 }
 
-// checkForwarding keeps the condition of s from becoming true before the mode is final and kube-proxy
-// knows it. It also returns when to check again.
+// checkForwarding holds back a true Programmed condition while direct forwarding is being tested or switched on, and
+// until kube-proxy has had time to accept the address. Clients could otherwise connect too early. It returns the
+// outcome to report instead of v, and when to check again.
 func (r *adapter) checkForwarding(s *v1.Service, state forwardingState, v Outcome) (Outcome, time.Duration) {
 	var wait time.Duration
 	switch state {

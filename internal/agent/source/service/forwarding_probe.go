@@ -29,8 +29,9 @@ type probeHistory struct {
 	setupFailed bool
 }
 
-// superviseProbe maintains the probe Service, and returns next unless that is a premature fallback. A
-// fallback lasts, so it must not result from a slow or unreachable API server.
+// superviseProbe maintains the Service with which proxies test direct forwarding, and checks next, the result of
+// chooseForwarding. A fallback to NAT stays until the settings change, so it must not result from a slow or
+// unreachable API server. If an outage may have made the test fail, it returns stateProbing instead of next.
 func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forwardingInput, next forwarding) forwarding {
 	wasProbing := in.recorded.state == stateProbing
 	failed := wasProbing && next.fallback != "" && in.verdict.Reason != clusterv1.ReasonNotSupported

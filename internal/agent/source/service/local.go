@@ -28,7 +28,9 @@ func (r *adapter) endpointSlices(ctx context.Context, s *v1.Service) ([]discover
 	return list.Items, nil
 }
 
-// readyNodes returns the value of v1alpha1.AnnotationReadyTargets for a Service's EndpointSlices.
+// readyNodes returns the Nodes that have a ready endpoint as a comma-separated list, or "" if there are more than
+// maxReadyNodes. With externalTrafficPolicy Local, the agent writes it to AnnotationReadyTargets, so that proxies
+// learn of a Pod change before their next periodic health check.
 func readyNodes(from []discoveryv1.EndpointSlice) string {
 	nodes := sets.New[string]()
 	for _, slice := range from {

@@ -10,7 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// probedPort returns the port that stands for all ports of s, which kube-proxy opens together.
+// probedPort returns the port whose node port the agent tests before it reports s as programmed. One is enough,
+// because kube-proxy opens all ports of a Service together. It prefers TCP.
 func probedPort(s *v1.Service) (v1.ServicePort, bool) {
 	for _, protocol := range []v1.Protocol{v1.ProtocolTCP, v1.ProtocolUDP} {
 		for _, port := range s.Spec.Ports {

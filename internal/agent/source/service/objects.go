@@ -23,6 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
+// servicesForSlice returns the Services to reconcile when an EndpointSlice changes. It skips those whose LoadBalancer
+// cannot depend on the slice, so that Pod churn causes few reconciles.
 func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
 	return slices.DeleteFunc(e.Owners(podtargets.SliceOwner), func(key syncer.Key) bool {
 		s, tenantType := &v1.Service{}, r.Defaults.TargetType()
@@ -162,6 +164,8 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	return set, nil
 }
 
+// loadBalancer returns the write that makes l, which may be nil, match want. A write that only changes the list of
+// Nodes with ready Pods is batched, and is not measured as a Service change.
 func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBalancer) *syncer.Change {
 	name := hubname.For(key)
 	last, _ := syncer.Pending(r.writer, name, l)
@@ -177,8 +181,9 @@ func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBa
 	}
 }
 
-// trackAddressRemoval records whether an update removed the Service's address. A recreated Service
-// or a rollback to an older version does not count as a removal.
+// trackAddressRemoval records whether an update removed the address in status.loadBalancer. If Fairlead forwards to
+// that address, RetainBackend needs this to tell a real removal from a status that was lost in a restore. A recreated
+// Service or a rollback to an older version does not count as a removal.
 func (r *adapter) trackAddressRemoval(before, after *v1.Service) {
 	switch {
 	case len(after.Status.LoadBalancer.Ingress) > 0 || before.UID != after.UID:

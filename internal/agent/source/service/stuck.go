@@ -24,8 +24,8 @@ func shownCondition(s *v1.Service) metav1.Condition {
 	return deref(meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed))
 }
 
-// checkProgress turns a transient outcome into a warning once it has lasted for StuckDelay. It also
-// returns when to check again.
+// checkProgress makes a long wait visible to the Service's owner. An outcome that is transient, such as a pending
+// address, becomes a warning once it has lasted for StuckDelay. It also returns when to check again.
 func (r *adapter) checkProgress(s *v1.Service, l *clusterv1.LoadBalancer, v Outcome) (Outcome, time.Duration) {
 	if v != (Outcome{}) && !v.Quiet {
 		r.pending.Stop(Key(s))
@@ -43,8 +43,9 @@ func (r *adapter) checkProgress(s *v1.Service, l *clusterv1.LoadBalancer, v Outc
 	return newOutcome(v.Status, v.Reason, fmt.Sprintf("%s (waiting for more than %s)", strings.TrimSuffix(v.Message, "."), feedback.StuckDelay)), 0
 }
 
-// checkPods replaces v if a Service with node port targets has had no ready Pod for
-// syncer.ReportDelay. Proxies cannot tell this from a network fault, and do not notice it for UDP.
+// checkPods replaces v with a NoReadyPods failure if a Service with node port targets has had no ready Pod for
+// syncer.ReportDelay. Proxies cannot tell this from a network fault, and do not notice it for UDP. It also returns
+// when to check again.
 func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome) (Outcome, time.Duration, error) {
 	missing := false
 	configured := v.Status == metav1.ConditionTrue || v.Reason == clusterv1.ReasonNoHealthyTargets ||

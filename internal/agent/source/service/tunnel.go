@@ -17,8 +17,10 @@ import (
 
 const obstacleTunnel = "the cluster is behind a tunnel; use the PROXY protocol, or an Ingress with X-Forwarded-For"
 
-// setTunneledPorts records the target ports for a tunnel, which can come into use during a reconcile. It resolves
-// them again, because the hub has influenced those in w.Spec. If tunneled is true, it removes the SCTP ports.
+// setTunneledPorts records the Pod ports that a tunnel must carry. It does so even if tunneled is false, because the
+// tunnel can come into use during the reconcile. It resolves the ports from the EndpointSlices again, because those
+// in w.Spec may come from the hub. If tunneled is true, it also removes and reports the SCTP ports, which a tunnel
+// cannot carry.
 func (w *Desired) setTunneledPorts(s *v1.Service, from []discoveryv1.EndpointSlice, tunneled bool) {
 	numbers := podtargets.Resolve(s, from).Ports
 	for i, p := range s.Spec.Ports {

@@ -125,8 +125,9 @@ func (w *Desired) warnSurplusAddresses(s *v1.Service) {
 	}
 }
 
-// sourceNATWarnings returns the warnings that apply to s if its class replaces client addresses where
-// it does not forward directly. obstacle is as in directRequest.
+// sourceNATWarnings returns warnings for the settings of s that NAT defeats, because Pods see a proxy's address
+// instead of the client's: ClientIP affinity through node ports, and externalTrafficPolicy Local. Call it only if the
+// class masquerades. obstacle is the setting that rules out direct forwarding, or "".
 func (w *Desired) sourceNATWarnings(s *v1.Service, obstacle string) (warnings []Problem) {
 	state := w.forwarding.state
 	if w.Fronts || state == stateProbing || state == stateSwitching {

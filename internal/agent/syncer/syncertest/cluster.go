@@ -1,4 +1,5 @@
-// Package syncertest runs a syncer.Source against fake clusters. Use it inside a synctest bubble.
+// Package syncertest runs a syncer.Source against fake clusters, so that its tests need no API server and no
+// real time. Inside a synctest bubble, create the clusters with NewTenant and NewHub, and pass them to Start.
 package syncertest
 
 import (
@@ -154,6 +155,7 @@ func (c *Cluster) Apply(ctx context.Context, configuration runtime.ApplyConfigur
 	return nil
 }
 
+// replace stores next for Apply, unless the admission function rejects it. current is nil for a new object.
 func (c *Cluster) replace(ctx context.Context, current, next client.Object) error {
 	setDefaults(next)
 	if current != nil {
@@ -171,6 +173,8 @@ func (c *Cluster) replace(ctx context.Context, current, next client.Object) erro
 	return c.Client.Update(ctx, next)
 }
 
+// keepServerFields copies to next the fields that an API server maintains across an update, and increments
+// the generation if the spec has changed.
 func keepServerFields(current, next client.Object) {
 	next.SetResourceVersion(current.GetResourceVersion())
 	next.SetCreationTimestamp(current.GetCreationTimestamp())
@@ -204,7 +208,8 @@ func (w statusWriter) Update(ctx context.Context, obj client.Object, opts ...cli
 	return w.cluster.write(ctx, obj, func(client.Object) error { return w.SubResourceWriter.Update(ctx, obj, opts...) })
 }
 
-// write calls change with the stored version of obj, or nil, and then sends the watch event.
+// write performs every change to the cluster. It calls change with the stored version of obj, or nil. It then
+// reads the result back, updates the indexes and sends the watch event.
 func (c *Cluster) write(ctx context.Context, obj client.Object, change func(current client.Object) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

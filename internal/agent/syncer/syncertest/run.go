@@ -57,6 +57,7 @@ func Start(t *testing.T, source syncer.Source, tenant, hub *Cluster) (stop func(
 	}
 }
 
+// work reconciles requests until the queue is shut down. It retries an error after a fixed second.
 func work(ctx context.Context, t *testing.T, requests queue, reconciler reconcile.Reconciler) {
 	for {
 		request, shutdown := requests.Get()

@@ -97,7 +97,8 @@ func translatesSocket(service netip.AddrPort) (bool, error) {
 	return false, err
 }
 
-// findSocket returns ENOENT unless the kernel has a TCP socket with the given addresses.
+// findSocket returns ENOENT unless the kernel has a TCP socket with the given addresses. translatesSocket uses it to
+// learn whether a socket really has the peer that it asked for.
 func findSocket(family byte, local, peer netip.AddrPort) error {
 	c, err := nl.Dial(unix.NETLINK_SOCK_DIAG)
 	if err != nil {

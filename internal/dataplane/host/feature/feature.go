@@ -112,6 +112,8 @@ func Missing(components ...Component) ([]Feature, error) {
 	return missing, errors.Join(errs...)
 }
 
+// test asks the kernel to accept the feature's request or rules, without committing any rules. If the rules are
+// unsupported, it tries the iptables substitute, if there is one.
 func (f Feature) test(c *nft.Conn) (Support, error) {
 	if f.request != nil {
 		return f.result(Native, f.request())

@@ -144,6 +144,8 @@ func (o Owner) removeFrom(index uint32, a netip.Addr) error {
 	return nil
 }
 
+// change sends the netlink request that adds or deletes address a on an interface. It stores o in the address's route
+// metric, so that a later process can recognize the address.
 func (o Owner) change(msgType, flags uint16, index uint32, a netip.Addr) error {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {

@@ -35,8 +35,8 @@ func (t *Table) choosePort(tenant lb.TenantID, public lb.Socket, preferred uint1
 
 func (o Options) portCount() int { return int(o.LastPort) - int(o.FirstPort) + 1 }
 
-// checkNoDaemonIsHidden returns an error if a redirect would take the clients of a daemon. They use the
-// addresses of the host's network interfaces.
+// checkNoDaemonIsHidden returns an error if redirecting public would take the clients of a daemon on the host, such
+// as sshd on port 22 of the host's own address. Only the addresses of network interfaces can have such clients.
 func (t *Table) checkNoDaemonIsHidden(public lb.Socket) error {
 	if t.closed[public.Address] {
 		return nil
@@ -88,6 +88,7 @@ const (
 	ignoreConnections
 )
 
+// tryBind tests whether a socket is free by binding it and closing it again. It returns EADDRINUSE if it is taken.
 func tryBind(s lb.Socket, mode bindMode) error {
 	family := unix.AF_INET6
 	var address unix.Sockaddr = &unix.SockaddrInet6{Addr: s.Address.As16(), Port: int(s.Port)}

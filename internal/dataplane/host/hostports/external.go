@@ -34,6 +34,8 @@ func (t *Table) SetExternal(public lb.Socket, external []lb.Socket) {
 	}
 }
 
+// inherit adopts the redirects of external load balancers' sockets from the table that the previous process left, so
+// that their clients are served during a restart.
 func (x *externalState) inherit(previous contents) {
 	publicOf := map[lb.Socket]lb.Socket{}
 	for public, port := range previous.ports {

@@ -70,6 +70,7 @@ func (k *kernel) familyOf(a netip.Addr) *family {
 	return k.v6
 }
 
+// read returns the redirects and closed addresses in the kernel's table, which an earlier process may have written.
 func (k *kernel) read() (c contents, exists bool, err error) {
 	exists, err = k.conn.Exists(k.table)
 	if err != nil || !exists {
@@ -206,6 +207,7 @@ func (k *kernel) update(removed, added contents) error {
 	return k.conn.Commit(&b)
 }
 
+// elements converts c to the elements of each nftables set.
 func (k *kernel) elements(c contents) map[*nft.Set][]nft.Element {
 	elements := map[*nft.Set][]nft.Element{}
 	add := func(set *nft.Set, key, value []byte) {

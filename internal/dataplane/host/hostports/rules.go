@@ -109,6 +109,8 @@ func (k *kernel) translateChain(f *family) nft.Chain {
 	return c
 }
 
+// closeChain refuses the connections to an added address that no listener or load balancer has taken. They would
+// otherwise reach the host's daemons or kube-proxy's node ports.
 func (k *kernel) closeChain() nft.Chain {
 	c := nft.Chain{Name: chainClose}
 	// The nftables data plane may have chosen a listener on this host as the target.

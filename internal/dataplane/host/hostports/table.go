@@ -297,6 +297,8 @@ func (t *Table) CloseAddress(owner hostaddr.Owner, a netip.Addr) error {
 	return nil
 }
 
+// closeAddress makes the kernel refuse the ports of a that have no load balancer, so that a exposes no daemon of the
+// host. It commits at once, because the caller may add the address next. The caller must hold t.mu.
 func (t *Table) closeAddress(a netip.Addr) error {
 	if err := t.load(); err != nil {
 		return err
@@ -472,6 +474,7 @@ func (t *Table) commit() error {
 	return nil
 }
 
+// everything returns the complete desired contents of the table, with the given redirects of external sockets.
 func (t *Table) everything(external externalRedirects) contents {
 	all := contents{ports: map[lb.Socket]uint16{}, external: external}
 	for public, r := range t.redirects {
@@ -486,7 +489,8 @@ func (t *Table) everything(external externalRedirects) contents {
 	return all
 }
 
-// committed returns the contents of an installed table. Only changes to ports wait for Sync.
+// committed returns what the kernel's table should contain now, so that verify can detect changes by other programs.
+// It leaves out the changes to ports that still wait for Sync.
 func (t *Table) committed() contents {
 	c := t.everything(t.external.committed)
 	for public, old := range t.changedPorts {
@@ -499,6 +503,8 @@ func (t *Table) committed() contents {
 	return c
 }
 
+// difference returns the redirects and closed addresses to delete from the kernel, and those to add, since the last
+// commit.
 func (t *Table) difference() (removed, added contents) {
 	removed.ports = map[lb.Socket]uint16{}
 	added.ports = map[lb.Socket]uint16{}
@@ -555,6 +561,8 @@ func (t *Table) RepairError() error {
 	return t.repairErr
 }
 
+// repair restores the table and the added addresses if another program has changed them, for example with `nft flush
+// ruleset`. It runs periodically, and records its result for RepairError.
 func (t *Table) repair() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -588,6 +596,7 @@ func (t *Table) restoreTable() error {
 	return nil
 }
 
+// verify marks the table for replacement if another program has changed it.
 func (t *Table) verify() {
 	err := t.kernel.verify(t.committed)
 	switch {

@@ -24,6 +24,8 @@ func (c addressCounts) update(f family, old, next map[lb.TenantID]*lb.Snapshot) 
 	}
 }
 
+// add changes by delta the count of each address of family f on which the tenant has a frontend. It skips loopback
+// addresses, which need no return path.
 func (c addressCounts) add(f family, tenant *lb.Snapshot, delta int) {
 	for _, frontend := range slices.Concat(tenant.Frontends, tenant.HTTPFrontends) {
 		a := frontend.ID.Address

@@ -19,4 +19,7 @@
 // default route uses a placeholder with a permanent neighbor entry.
 //
 // Everything stays in the kernel when the process exits.
+//
+// Without it, a host with several NICs can send a reply through its default route, where the client's network may
+// drop it. Start reading at Router.Run and table.sync.
 package returnpath

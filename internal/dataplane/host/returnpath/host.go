@@ -32,7 +32,9 @@ type nic struct {
 	routes map[netip.Prefix]netlink.Route
 }
 
-// facesClients tells a bridge that is the host's uplink from one that only connects containers.
+// facesClients reports whether clients may arrive through n, so that it needs a return path. A virtual interface,
+// such as a bridge, qualifies only if it has a default route or a load balancer address in its subnets. Others only
+// connect containers.
 func (n *nic) facesClients(addresses addressCounts) bool {
 	if !n.virtual || n.hasDefault {
 		return true
@@ -45,6 +47,8 @@ func (n *nic) facesClients(addresses addressCounts) bool {
 	return false
 }
 
+// addRoute records a route through n, for copying to the NIC's routing table. The first route to a destination wins,
+// so the caller adds the preferred ones first.
 func (n *nic) addRoute(r netlink.Route) {
 	to := destinationOf(r)
 	if _, known := n.routes[to]; known || to.Addr().IsLinkLocalUnicast() || to.Addr().IsMulticast() {
@@ -96,7 +100,8 @@ func compareRoutes(a, b netlink.Route) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Priority, b.Priority))
 }
 
-// listNICs returns the interfaces in the order of their indexes.
+// listNICs returns the Ethernet interfaces that have a subnet or a default route, each with its routes, in the order
+// of their indexes. They are the candidates for return paths.
 func (f family) listNICs() ([]*nic, error) {
 	_, routes, err := f.listRoutes()
 	if err != nil {

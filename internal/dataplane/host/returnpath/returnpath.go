@@ -82,6 +82,8 @@ type poller struct {
 	nextSync  time.Time
 }
 
+// poll keeps the return paths of one IP family current. It writes changed load balancer addresses at once. Reading
+// the host's routes is slow, so it does that only periodically, or when the rules have seen a new router.
 func (p *poller) poll(config *lb.Config) error {
 	t := p.table
 	if config != p.config {

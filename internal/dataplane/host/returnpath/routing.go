@@ -73,6 +73,9 @@ func (f family) syncRouting(paths []path) error {
 	return errors.Join(f.syncNeighbors(paths), f.syncRoutes(paths), f.syncRules(paths))
 }
 
+// syncNeighbors gives each learned router a permanent neighbor entry, and deletes the obsolete ones. Only the
+// router's Ethernet address is known, so the entry maps a placeholder IP address to it, which routes use as their
+// gateway.
 func (f family) syncNeighbors(paths []path) error {
 	have, err := netlink.NeighList(0, int(f.Family))
 	if err != nil {
@@ -100,6 +103,8 @@ func (f family) syncNeighbors(paths []path) error {
 	return reconcile(have, want, describe, netlink.NeighSet, netlink.NeighDel)
 }
 
+// syncRoutes fills each path's routing table with copies of the host's routes through its NIC. For a learned router
+// on a NIC without a default route, it adds a default route through that router.
 func (f family) syncRoutes(paths []path) error {
 	have, _, err := f.listRoutes()
 	if err != nil {
@@ -129,6 +134,8 @@ func (f family) syncRoutes(paths []path) error {
 	return reconcile(have, want, describe, netlink.RouteReplace, remove)
 }
 
+// syncRules installs the two policy routing rules of each path, and deletes those of former paths. Marked requests
+// from the NIC use the main table to reach the target, and other marked packets use the path's table.
 func (f family) syncRules(paths []path) error {
 	have, err := netlink.RuleList(int(f.Family))
 	if err != nil {

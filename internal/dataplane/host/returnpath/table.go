@@ -112,7 +112,8 @@ func (t *table) disconnect() {
 	t.installed = nil
 }
 
-// readRouters keeps the known routers if another program has deleted the table.
+// readRouters reads the routers that the rules have seen on NICs without a default route, and reports whether the
+// list has changed. It keeps the known routers if another program has deleted the table.
 func (t *table) readRouters() (changed bool) {
 	elements, err := t.conn.Elements(t.kernel, t.routerSet)
 	if err != nil {
@@ -173,6 +174,8 @@ func (t *table) assignPaths(nics []*nic) []path {
 	return paths
 }
 
+// freeID returns the lowest unused path ID. Open connections may still carry the label of a former path, so it reuses
+// those IDs only when all others are taken. paths holds the current ones.
 func (t *table) freeID(paths []path) (id int) {
 	if len(t.ids) >= maxPaths {
 		maps.DeleteFunc(t.ids, func(e entrance, _ int) bool {
@@ -186,6 +189,9 @@ func (t *table) freeID(paths []path) (id int) {
 	return id
 }
 
+// syncSysctls enables src_valid_mark on the NICs that use rp_filter. Otherwise, that filter ignores the path's mark,
+// and can drop requests whose source the main table routes elsewhere. The change is recorded so that purge can undo
+// it.
 func (t *table) syncSysctls(nics []*nic) error {
 	for _, n := range nics {
 		if !t.Is4() || !filterIgnoresMarks(n.name) {
@@ -283,6 +289,8 @@ func addressElements(addresses []netip.Addr) (elements []nft.Element) {
 	return elements
 }
 
+// purge removes this IP family's routes, routing rules, neighbor entries and nftables table, and restores the sysctls
+// that were changed.
 func (t *table) purge() error {
 	errs := []error{t.syncRouting(nil)}
 	for index := range t.changedSysctl {

@@ -3,6 +3,9 @@
 //
 // Each tenant has its own bounded share of memory, processor time, connections and requests in progress.
 // Within that share, the heaviest Route and client are the first to wait or to be refused.
+//
+// Start reading at Checker.Authenticate, and at Checker.Admit for rate and concurrency limits. An authenticator is a
+// tenant's external service that approves each request, like the auth-url of ingress-nginx.
 package access
 
 import (
@@ -135,6 +138,7 @@ func (c *Checker) Update(config *layer7.Config) {
 	c.tenants = kept
 }
 
+// tenant returns the caches and budgets that a tenant's requests share, and creates them on first use.
 func (c *Checker) tenant(id lb.TenantID) *tenant {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,7 +152,9 @@ func (c *Checker) tenant(id lb.TenantID) *tenant {
 	return c.tenants[id]
 }
 
-// Authenticate decides about a request. It denies the request if anything fails.
+// Authenticate checks a request's password, asks the rule's authenticator, or both, as p requires. The result either
+// denies the request, or lists the changes to make before forwarding it. Those include removing the client's own
+// versions of headers that only the authenticator may set. It denies the request if anything fails.
 func (c *Checker) Authenticate(ctx context.Context, p Policy, r Request) Decision {
 	ctx = withUser(ctx, p.Route, r.Client)
 	if p.External != nil { // A password has the shorter limit maxBudgetWait, and most need no timer at all.
@@ -186,6 +192,8 @@ type check struct {
 	expanded int
 }
 
+// decide combines the password check and the authenticator. All configured checks must pass, unless Policy.Any is set
+// (nginx's "satisfy any"). One passed check or an exempt client address is then enough.
 func (c *check) decide(ctx context.Context) Decision {
 	p := c.policy
 	switch {

@@ -29,7 +29,9 @@ const (
 	idleTimeout = 2 * time.Second
 )
 
-// send connects only to the endpoints of one of the tenant's backends, and follows no redirects.
+// send sends a request to the rule's authenticator, and tries other endpoints if it cannot connect. It connects only
+// to the endpoints of the tenant's own backends and follows no redirects, so a tenant cannot make the proxy call
+// other addresses.
 func (c *check) send(request *http.Request, content []byte) (response *http.Response, err error) {
 	auth := c.policy.External
 	id := auth.Backend
@@ -81,6 +83,7 @@ type transportKey struct {
 	serverName string
 }
 
+// transport returns the tenant's cached connection pool for authenticators with the given settings, or creates one.
 func (t *tenant) transport(key transportKey) *http.Transport {
 	if known, ok := t.transports.get(key); ok {
 		return known
@@ -134,7 +137,9 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// clientTLS verifies certificates itself, because crypto/tls accepts only the server name.
+// clientTLS returns the TLS settings for connections to an authenticator. It verifies the certificate only if the
+// backend asks for that, and then uses verifyChain, because crypto/tls can match only the server name, and not a list
+// of names.
 func clientTLS(key transportKey) *tls.Config {
 	config := &tls.Config{InsecureSkipVerify: true, ServerName: cmp.Or(key.ServerName, key.serverName)}
 	verify := key.Verify
@@ -158,6 +163,7 @@ func clientTLS(key transportKey) *tls.Config {
 	return config
 }
 
+// verifyChain checks that an authenticator's certificate chains to roots, and has one of names as a hostname or URI.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, names []string) error {
 	leaf, intermediates := chain[0], x509.NewCertPool()
 	for _, certificate := range chain[1:] {

@@ -52,9 +52,10 @@ type waitingRoom struct {
 	taken fairshare.Tracker[user, context.CancelCauseFunc]
 }
 
-// enter finds room for a request of size bytes. If the room is full, the newest requests of a heavier user
-// leave it: their contexts end with the cause errTooManyWaiting. If there is no such user, enter returns that
-// error. Otherwise, wait with the new context, and then call leave.
+// enter registers a request of size bytes that is about to wait for a password hash or an authenticator. If the
+// tenant has too many waiting, it evicts the newest requests of a Route or client that has more: their contexts end
+// with the cause errTooManyWaiting. If there is no such Route or client, enter returns that error. Otherwise, wait
+// with the new context, and then call leave.
 func (w *waitingRoom) enter(ctx context.Context, size int) (_ context.Context, leave func(), _ error) {
 	places, path := 1+size/placeBytes, userOf(ctx).path()
 	w.mu.Lock()
@@ -127,6 +128,8 @@ func (b *timeBudget) takeTurn(ctx context.Context) (release func(), ok bool) {
 	return release, true
 }
 
+// joinQueues counts a request in the queues of its Route and its client, and returns their semaphores for takeTurn to
+// acquire. leaveQueues undoes it.
 func (b *timeBudget) joinQueues(path []user) (heads []chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -46,6 +46,8 @@ const maxCachedSettings, maxCachedSettingsBytes = 1024, 2 << 10
 // settingsCache remembers the decoded forms of the JSON texts that a data plane sends with each request.
 type settingsCache[T any] struct{ decoded boundedCache[string, T] }
 
+// parse decodes settings from JSON. Envoy sends the same text with every request for a rule, so small results are
+// cached.
 func (c *settingsCache[T]) parse(text string) (T, error) {
 	if known, ok := c.decoded.get(text); ok {
 		return known, nil

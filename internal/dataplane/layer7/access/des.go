@@ -72,6 +72,7 @@ func desCrypt(password, salt string) string {
 	return string(hash)
 }
 
+// desRoundKeys derives the 16 DES round keys from the first eight bytes of a password.
 func desRoundKeys(password string) (keys []uint64) {
 	var key uint64
 	for i := range min(len(password), 8) {
@@ -89,6 +90,7 @@ func desRoundKeys(password string) (keys []uint64) {
 	return keys
 }
 
+// desRound is the DES round function. swaps selects the bits that the salt of crypt(3) exchanges after the expansion.
 func desRound(half, key, swaps uint64) uint64 {
 	expanded := permute(half, 32, desExpansion)
 	differing := (expanded>>24 ^ expanded) & swaps

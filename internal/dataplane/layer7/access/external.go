@@ -20,6 +20,8 @@ import (
 // maxResponseBytes limits the body of an authenticator's response.
 const maxResponseBytes = 64 << 10
 
+// askAuthenticator asks the rule's external authenticator whether to serve the request. The client gets status 503 if
+// too many of the tenant's requests are already waiting for authenticators.
 func (c *check) askAuthenticator(ctx context.Context) Decision {
 	ctx, leave, err := c.tenant.asking.enter(ctx, c.Size)
 	if err != nil {
@@ -34,6 +36,8 @@ func (c *check) askAuthenticator(ctx context.Context) Decision {
 	return decision
 }
 
+// askWithinLimit calls the authenticator over HTTP or gRPC, once askAuthenticator has admitted the request. If the
+// authenticator wants the body, a request whose body is incomplete or too large gets status 413.
 func (c *check) askWithinLimit(ctx context.Context) Decision {
 	if c.policy.External.MaxBodyBytes == 0 {
 		c.Body = nil
@@ -80,6 +84,10 @@ func (c *check) exchange(request *http.Request, content []byte) (*http.Response,
 	return response, body, err
 }
 
+// interpret converts an HTTP authenticator's response to a Decision. Without ExternalAuth.Forward, it follows nginx:
+// 2xx allows the request, 401 and 403 deny it, and any other status is an error. With Forward, only 200 allows it,
+// and the client gets the authenticator's response as the denial. In both modes, 401 redirects to the sign-in URL if
+// there is one.
 func (c *check) interpret(response *http.Response, body string) Decision {
 	auth, status := c.policy.External, response.StatusCode
 	decision := Decision{ResponseHeader: selectHeaders(response.Header, "Set-Cookie")}
@@ -132,7 +140,8 @@ func selectHeaders(from http.Header, names ...string) http.Header {
 	return selected
 }
 
-// authenticatorRequest returns a request whose URL has only a path and a query.
+// authenticatorRequest builds the HTTP request that asks the authenticator about the client's request. Its URL has
+// only a path and a query, because send chooses the endpoint.
 func (c *check) authenticatorRequest() (*http.Request, error) {
 	auth := c.policy.External
 	host, hostErr := c.expand(auth.Host)
@@ -163,8 +172,9 @@ func (c *check) authenticatorRequest() (*http.Request, error) {
 	return &http.Request{Method: method, Host: host, URL: target, Header: header}, nil
 }
 
-// parseURI refuses dot segments, with which a client's values could select another handler. Its errors
-// omit the text, which can contain credentials.
+// parseURI parses the path and query of a request to an authenticator. Templates can put a client's values there, so
+// it refuses "..", with which the client could select another handler. Its errors omit the text, which can contain
+// credentials.
 func parseURI(uri string) (*url.URL, error) {
 	target, err := url.ParseRequestURI(strings.ReplaceAll(uri, " ", "%20"))
 	if err != nil || !strings.HasPrefix(uri, "/") {
@@ -177,6 +187,9 @@ func parseURI(uri string) (*url.URL, error) {
 	return target, nil
 }
 
+// authenticatorHeader returns the headers to send to the authenticator: those of the client that it may see, the
+// proxy's own, such as X-Forwarded-For, and those that the rule sets. A client cannot forge the last two kinds in any
+// spelling.
 func (c *check) authenticatorHeader() (http.Header, error) {
 	auth := c.policy.External
 	var header http.Header
@@ -240,7 +253,8 @@ var trustedNames = func() map[string]string {
 	return canonical
 }()
 
-// setProxyHeaders adds those of trustedNames that have a value for the request.
+// setProxyHeaders sets the headers from which an authenticator learns about the original request, such as the
+// client's address and the URL. It omits those without a value.
 func (c *check) setProxyHeaders(header http.Header) {
 	set := func(name, value string) {
 		if value != "" {

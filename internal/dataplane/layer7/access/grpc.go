@@ -28,6 +28,8 @@ const (
 	framePrefixBytes = 5
 )
 
+// askGRPC asks an authenticator that implements Envoy's ext_authz gRPC API. An error or an answer without a decision
+// denies the request with status 500.
 func (c *check) askGRPC(ctx context.Context) Decision {
 	answer, err := c.callCheck(ctx)
 	switch {
@@ -43,6 +45,8 @@ func (c *check) askGRPC(ctx context.Context) Decision {
 	return grpcApproval(answer.GetOkResponse())
 }
 
+// callCheck makes the ext_authz Check call. It frames the gRPC messages itself, so that the call has the same
+// connection limits and choice of endpoints as a request to an HTTP authenticator.
 func (c *check) callCheck(ctx context.Context) (*authv3.CheckResponse, error) {
 	question, err := c.checkRequest()
 	if err != nil {
@@ -81,6 +85,7 @@ func (c *check) callCheck(ctx context.Context) (*authv3.CheckResponse, error) {
 	return answer, err
 }
 
+// checkRequest describes the client's request in the ext_authz message that a gRPC authenticator expects.
 func (c *check) checkRequest() (*authv3.CheckRequest, error) {
 	header, err := c.authenticatorHeader()
 	if err != nil {
@@ -119,7 +124,7 @@ func (c *check) checkRequest() (*authv3.CheckRequest, error) {
 	}}, nil
 }
 
-// grpcDenial accepts nil.
+// grpcDenial converts a gRPC authenticator's denial, which can be nil, to a Decision. The default status is 403.
 func grpcDenial(denied *authv3.DeniedHttpResponse) Decision {
 	status := int(denied.GetStatus().GetCode())
 	if status < http.StatusOK || status >= 600 {
@@ -128,8 +133,9 @@ func grpcDenial(denied *authv3.DeniedHttpResponse) Decision {
 	return Decision{Status: status, ResponseHeader: headerOf(denied.GetHeaders()), Body: denied.GetBody()}
 }
 
-// grpcApproval accepts nil. The authenticator's headers always replace the client's, so that a backend
-// never has to tell them apart.
+// grpcApproval converts a gRPC authenticator's approval, which can be nil, to a Decision with its changes to headers
+// and query parameters. The authenticator's headers always replace the client's, so that a backend never has to tell
+// them apart.
 func grpcApproval(ok *authv3.OkHttpResponse) Decision {
 	set := headerOf(ok.GetHeaders())
 	removeReservedHeaders(set)

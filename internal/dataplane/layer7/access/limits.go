@@ -29,8 +29,9 @@ func LimitsOf(rule *lb.Rule) Limits {
 	return Limits{Tenant: rule.Tenant, Route: rule.Route, ClientLimits: *rule.ClientLimits}
 }
 
-// Admit counts a request toward limits, and then toward those of the paths of which it is another spelling,
-// until it exceeds one. r needs no headers. If ok is true, call done once when the request ends.
+// Admit applies a rule's rate and concurrency limits to the client of a request. If the path is another spelling of a
+// limited path, such as /LOGIN for /login, the request counts toward that path's limits too. r needs no headers. ok
+// is false if a limit is exceeded. Otherwise, call done once when the request ends.
 func (c *Checker) Admit(ctx context.Context, limits Limits, r Request, now time.Time) (done func(), ok bool) {
 	if contains(limits.Exempt, r.Client) {
 		return func() {}, true
@@ -92,6 +93,8 @@ type clientTable struct {
 	clients map[clientKey]*clientState
 }
 
+// admit counts a request toward a client's rate and concurrency limits. It returns false, and counts nothing, if that
+// would exceed one or if the table has no room for the client. Otherwise, call done when the request ends.
 func (t *clientTable) admit(key clientKey, limits lb.ClientLimits, now time.Time) (done func(), ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

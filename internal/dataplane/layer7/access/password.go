@@ -35,6 +35,8 @@ var errHashingBudget = errors.New("too many passwords are waiting to be checked"
 // hashingThreads leaves at least half of the processors to the proxy's other work.
 func hashingThreads() int { return max(runtime.GOMAXPROCS(0)/2, 1) }
 
+// checkPassword checks the request's HTTP Basic credentials against the rule's password file. Missing or wrong
+// credentials get status 401. The status is 503 if the file is missing or too many checks are waiting.
 func (c *check) checkPassword(ctx context.Context) Decision {
 	basic := c.policy.Basic
 	file := c.config.Passwords[lb.CertificateID{Tenant: c.policy.Tenant, Name: basic.Credentials}]
@@ -86,6 +88,9 @@ type attempt struct {
 	userExists     bool
 }
 
+// verify reports whether a password matches its hash. Hashes such as bcrypt are slow on purpose, so it remembers
+// correct passwords, and makes other attempts wait for the tenant's share of processor time. An error means that the
+// attempt could not wait any longer.
 func (p *passwordChecker) verify(ctx context.Context, a attempt, requestSize int) (bool, error) {
 	hash, password := a.hash, a.password
 	digest := sha256.Sum256([]byte(hash + password))
@@ -133,7 +138,8 @@ func (p *passwordChecker) hashWithinBudget(ctx context.Context, hash, password s
 	return matchesHash(hash, password), nil
 }
 
-// matchesHash requires a hash that lb.ParsePasswords accepts.
+// matchesHash reports whether password matches a hash from an htpasswd file. lb.ParsePasswords must have accepted the
+// hash.
 func matchesHash(hash, password string) bool {
 	if plain, ok := strings.CutPrefix(hash, "{PLAIN}"); ok {
 		return subtle.ConstantTimeCompare([]byte(plain), []byte(password)) == 1

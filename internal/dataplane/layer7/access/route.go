@@ -32,8 +32,9 @@ var (
 	errMatchingBudget = errors.New("the regular expressions of the authenticator's host take too long")
 )
 
-// route returns the backend of the tenant's rule that serves a request to an authenticator, and applies
-// the rule's header changes and rewrites to the request.
+// route finds the backend of an authenticator that the rule names by URL. The proxy does not resolve that URL. It
+// looks for the tenant's own rule that would serve it, and applies that rule's header changes and rewrites to the
+// request. If the rule splits traffic, the backend with the highest weight is used.
 func (c *check) route(request *http.Request) (lb.BackendID, error) {
 	ctx, cancel := context.WithTimeout(request.Context(), maxBudgetWait)
 	defer cancel()
@@ -101,8 +102,9 @@ func (c *check) refusedBy(rule *lb.Rule) bool {
 	return rest.Restricted()
 }
 
-// findRule searches the request's own port, and then the other ports of its LoadBalancer. groups is from
-// matchPath.
+// findRule returns the tenant's rule that serves a request to an authenticator. It searches the port at which the
+// client arrived, and then the other ports of that LoadBalancer. groups holds the path and the groups of the rule's
+// regular expression, for rewritePath.
 func (c *check) findRule(ctx context.Context, request *http.Request) (found *lb.Rule, groups []string, err error) {
 	host := hostname(request.Host)
 	own := c.listener.ID
@@ -129,9 +131,10 @@ func (c *check) findRule(ctx context.Context, request *http.Request) (found *lb.
 	return nil, nil, errNoRule
 }
 
-// findRuleOfHost returns nil if no rule matches, and an error if the host would refuse the request from the
-// client. A rule with conditions can refuse it, but never serves it, because clients could then choose
-// their authenticator.
+// findRuleOfHost returns the rule of h that serves a request to an authenticator, or nil if none matches. It returns
+// an error if h would refuse that request from the client, who must not reach a restricted path this way. A rule that
+// matches on the method, headers or query can refuse the request but never serves it, because clients could then
+// choose their authenticator.
 func (c *check) findRuleOfHost(ctx context.Context, h *lb.Host, request *http.Request) (*lb.Rule, []string, error) {
 	steps, err := c.tenant.stepsOf(ctx, h)
 	if err != nil {
@@ -159,6 +162,8 @@ func (c *check) findRuleOfHost(ctx context.Context, h *lb.Host, request *http.Re
 	return nil, nil, nil
 }
 
+// stepsOf returns a host's rules and guards in the order of evaluation. Deriving the guards can be slow, so the
+// result is cached, and the work counts toward the tenant's processor time.
 func (t *tenant) stepsOf(ctx context.Context, h *lb.Host) ([]lb.Step, error) {
 	if steps, known := t.steps.get(h); known {
 		return steps, nil
@@ -174,7 +179,8 @@ func (t *tenant) stepsOf(ctx context.Context, h *lb.Host) ([]lb.Step, error) {
 	return steps, nil
 }
 
-// matchStep is like matchPath, but also checks the conditions.
+// matchStep matches a request to an authenticator against the method, headers, query and path of a rule or guard. It
+// returns the path and the groups of its regular expression, or nil if the step does not match.
 func (c *check) matchStep(ctx context.Context, step lb.Step, request *http.Request, path string) ([]string, error) {
 	if step.Guard == lb.GuardDotSegments && !lb.HidesDotSegment(path) {
 		return nil, nil // Most hosts have no other expression, and so never wait for the budget.
@@ -195,6 +201,7 @@ func (c *check) matchStep(ctx context.Context, step lb.Step, request *http.Reque
 	return c.tenant.matchPath(ctx, step.Rule, path)
 }
 
+// matchesAny reports whether any value of a header or query parameter meets a rule's condition.
 func (c *check) matchesAny(ctx context.Context, condition lb.HeaderMatch, values []string) (bool, error) {
 	if !condition.Regex {
 		return slices.Contains(values, condition.Value), nil
@@ -250,7 +257,9 @@ func (t *tenant) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]s
 	return []string{path}, nil
 }
 
-// startMatching waits for the tenant's budget. Unless it fails, call done after the work.
+// startMatching waits until the tenant may spend more processor time on matching paths, so that its regular
+// expressions cannot slow down other tenants. Unless it fails, call done after the work, which charges the elapsed
+// time.
 func (t *tenant) startMatching(ctx context.Context) (done func(), err error) {
 	if ctx.Err() != nil {
 		return nil, errMatchingBudget
@@ -271,7 +280,8 @@ func (t *tenant) startMatching(ctx context.Context) (done func(), err error) {
 	}, nil
 }
 
-// matchExpression needs a budget, because the tenant chooses both the expressions and the path.
+// matchExpression matches path against the regular expression text, and returns the match and its groups, or nil. The
+// work counts toward the tenant's processor time, because the tenant chooses both the expression and the path.
 func (t *tenant) matchExpression(ctx context.Context, text, path string) ([]string, error) {
 	done, err := t.startMatching(ctx)
 	if err != nil {
@@ -290,7 +300,8 @@ func (t *tenant) matchExpression(ctx context.Context, text, path string) ([]stri
 	return expression.FindStringSubmatch(path), nil
 }
 
-// rewritePath takes a result of matchPath.
+// rewritePath returns the path that a rule sends to its backend, after its prefix or path rewrite. groups is the
+// result of matchPath: the original path, and then the values for $1 to $9.
 func rewritePath(rule *lb.Rule, groups []string) string {
 	path := groups[0]
 	switch {

@@ -26,7 +26,9 @@ const (
 // limitedPaths holds the hosts whose limited rules do not all count together. It is immutable.
 type limitedPaths map[*lb.Host][]*lb.LimitedPath
 
-// updated reuses the entries of unchanged hosts.
+// updated returns the rate-limited paths of each host in config whose rules have separate counters. Only on such
+// hosts could a client get a second allowance by spelling a path differently. It reuses the entries of unchanged
+// hosts.
 func (old limitedPaths) updated(config *layer7.Config) limitedPaths {
 	next := limitedPaths{}
 	for _, l := range config.Listeners {
@@ -75,8 +77,9 @@ func (s *snapshot) limitedPathsFor(id lb.TenantID, r Request) []*lb.LimitedPath 
 	return s.limited[h]
 }
 
-// otherLimits returns the limits, apart from own, of the paths of which r is another spelling. It reports
-// false if that takes too much work.
+// otherLimits returns the limits that a request must count toward besides own, those of its rule. They belong to the
+// paths that a backend might take the request for, such as /login for /LOGIN. ok is false if the search takes too
+// much work, and the request is then refused.
 func (t *tenant) otherLimits(ctx context.Context, paths []*lb.LimitedPath, own Limits, r Request) (others []Limits, ok bool) {
 	if len(paths) == 0 {
 		return nil, true
@@ -113,6 +116,8 @@ func (t *tenant) otherLimits(ctx context.Context, paths []*lb.LimitedPath, own L
 	return others, true
 }
 
+// similarPaths returns the limited paths of which path may be another spelling, as candidates for otherLimits. A
+// large search counts toward the tenant's processor time.
 func (t *tenant) similarPaths(
 	ctx context.Context, paths []*lb.LimitedPath, own Limits, method, path string,
 ) ([]*lb.LimitedPath, error) {

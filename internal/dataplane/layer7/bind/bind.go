@@ -1,4 +1,7 @@
 // Package bind opens and tests the listening sockets of HTTP data planes, and explains failures.
+//
+// Envoy and nginx report a failure to bind only as text, so their data planes call Probe to get the error, and
+// Problem to report it on the LoadBalancer.
 package bind
 
 import (

@@ -45,6 +45,8 @@ func (b *backend) retire() {
 	}
 }
 
+// transport returns the backend's connection pool. If the backend limits how long connections are reused, it replaces
+// the pool at that age, because net/http has no such limit.
 func (b *backend) transport() *http.Transport {
 	old := b.pool.Load()
 	if old != nil && (b.MaxReuse() == 0 || time.Since(old.created) < b.MaxReuse()) {
@@ -88,6 +90,8 @@ func (b *backend) transportFor(r *http.Request) *http.Transport {
 	}
 }
 
+// RoundTrip sends the request to the next endpoint in turn. It tries another one only if it cannot connect, so no
+// backend receives a request twice.
 func (b *backend) RoundTrip(r *http.Request) (response *http.Response, err error) {
 	first := b.turn.Add(1)
 	for i := range min(maxAttempts, len(b.Endpoints)) {

@@ -1,5 +1,8 @@
 // Package builtin is the HTTP data plane that runs inside the proxy process. It needs no other
 // program and no privileges.
+//
+// It supports fewer features than Envoy; see Server.Features. Start reading at Server.Apply for the configuration,
+// and at Server.serve for the path of a request.
 package builtin
 
 import (
@@ -100,6 +103,8 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 	return s.configure(ctx, c), nil
 }
 
+// configure starts, updates and stops listeners and backends to match c. A running listener gets its new routing
+// table atomically, and keeps its connections. It returns a problem for each listener that cannot bind its port.
 func (s *Server) configure(ctx context.Context, c *layer7.Config) []lb.Problem {
 	previous := s.backends
 	s.backends = make(map[lb.BackendID]*backend, len(c.Backends))
@@ -144,6 +149,7 @@ func (s *Server) configure(ctx context.Context, c *layer7.Config) []lb.Problem {
 	return problems
 }
 
+// start binds the port of a new listener, and serves HTTP or HTTPS on it in the background.
 func (s *Server) start(ctx context.Context, t *table) error {
 	socket, err := bind.Listen(ctx, t.Bind)
 	if err != nil {

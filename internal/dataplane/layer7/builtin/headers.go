@@ -32,7 +32,9 @@ func newProxyHeaders() proxyHeaders {
 	return headers
 }
 
-// apply runs after ReverseProxy has removed the headers that Connection names.
+// apply replaces the client's versions of headers that backends trust, such as X-Forwarded-For, with the proxy's
+// values, and removes their other spellings. It runs after ReverseProxy has removed the headers that Connection
+// names.
 func (p proxyHeaders) apply(l *layer7.Listener, r *httputil.ProxyRequest) {
 	for name := range r.Out.Header {
 		isAmbiguous := l.StrictHeaderNames && strings.ContainsAny(name, lb.HeaderPunctuation)
@@ -55,6 +57,7 @@ func isEnvoyHeader(name string) bool {
 	return strings.EqualFold(start, lb.EnvoyHeaderPrefix)
 }
 
+// headerValue returns the value of a header that the proxy sets for backends, or "" to omit it.
 func headerValue(h lb.ProxyHeader, l *layer7.Listener, r *http.Request) string {
 	switch h.Value {
 	case lb.ValueClientAddress:

@@ -124,6 +124,8 @@ func normalize(u *url.URL) {
 	u.Path, _ = url.PathUnescape(u.RawPath) // EscapedPath returns only valid escapes.
 }
 
+// serve handles one client request. It normalizes the host and path and finds the rule. It then either answers
+// itself, for example with a redirect or a refusal, or forwards the request to a backend.
 func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
 	defer s.running.Done()

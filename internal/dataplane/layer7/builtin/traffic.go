@@ -65,6 +65,7 @@ func (x *exchange) fail(err error) {
 	}
 }
 
+// backendReason converts the error of a failed backend request to the reason that live access logs show.
 func backendReason(err error) string {
 	op, ok := errors.AsType[*net.OpError](err)
 	switch {
@@ -158,6 +159,7 @@ func (t *routeTraffic) setRoutes(routes map[lb.ObjectRef]bool) {
 	}
 }
 
+// add counts a finished request in the traffic counters of its Route, unless that Route has been removed.
 func (t *routeTraffic) add(x *exchange, duration time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

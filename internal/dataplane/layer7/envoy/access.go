@@ -36,7 +36,9 @@ func (s accessService) register() {
 	procv3.RegisterExternalProcessorServer(s.server, s)
 }
 
-// Check authenticates a request. Envoy denies the request after an error.
+// Check implements Envoy's ext_authz service. Envoy calls it for each request to a rule with a password or an
+// authenticator, and it converts the decision of access.Checker to Envoy's format. Envoy denies the request after an
+// error.
 func (s accessService) Check(ctx context.Context, in *authv3.CheckRequest) (*authv3.CheckResponse, error) {
 	if response := answerRematch(in.GetAttributes()); response != nil {
 		return response, nil
@@ -83,6 +85,8 @@ func (s accessService) Check(ctx context.Context, in *authv3.CheckRequest) (*aut
 	return response, nil
 }
 
+// accessRequest converts Envoy's description of a request in an ext_authz call to the input of access.Checker. Size
+// counts what Envoy has sent, so that the checker can bound the memory of waiting requests.
 func accessRequest(in *authv3.AttributeContext) access.Request {
 	r := requestWithHeaders(in.GetRequest().GetHttp().GetHeaderMap())
 	r.Client = peerAddress(in.GetSource()).Addr()
@@ -94,6 +98,8 @@ func accessRequest(in *authv3.AttributeContext) access.Request {
 	return r
 }
 
+// requestWithHeaders converts the headers that Envoy sends to the proxy to an access.Request. Pseudo-headers become
+// fields, the client's Upgrade header is restored from its copy, and Fairlead's internal headers are dropped.
 func requestWithHeaders(headers *corev3.HeaderMap) access.Request {
 	r := access.Request{Header: make(http.Header, len(headers.GetHeaders()))}
 	for _, h := range headers.GetHeaders() {

@@ -122,6 +122,7 @@ func (a *admin) gauges(ctx context.Context, filter string) (map[string]float64, 
 	return a.queryStats(ctx, url.Values{"filter": {filter}, "type": {"Gauges"}})
 }
 
+// queryStats returns the values of the Envoy statistics that query selects, by name.
 func (a *admin) queryStats(ctx context.Context, query url.Values) (map[string]float64, error) {
 	body, err := a.call(ctx, http.MethodGet, "/stats?"+query.Encode(), nil)
 	if err != nil {

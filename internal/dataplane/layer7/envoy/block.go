@@ -87,6 +87,8 @@ func encodeBlock(policies map[string]*rbacv3.Policy) []byte {
 	return encode(&routev3.VirtualHost{TypedPerFilterConfig: map[string]*anypb.Any{blockFilter.name: pack(settings)}})
 }
 
+// patternMatcher returns the Envoy matcher for a block list's pattern on a header value. A regular expression can
+// match anywhere in the value.
 func patternMatcher(pattern lb.HeaderPattern) *matcherv3.StringMatcher {
 	if pattern.Type == lb.PatternRegex {
 		return regexMatcher(`\C*(?:` + pattern.Value + `)\C*`) // Unlike a dot, \C also matches invalid UTF-8.

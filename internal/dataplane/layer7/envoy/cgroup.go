@@ -41,6 +41,7 @@ func memoryStatPath() string {
 	return filepath.Join(dir, "memory.stat")
 }
 
+// parseMemoryStat reads the anonymous memory and the socket memory from a cgroup's memory.stat file.
 func parseMemoryStat(text string) (m cgroupMemory) {
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -61,6 +62,9 @@ type memoryState struct {
 	shedding    bool
 }
 
+// next returns the state after a new reading of Envoy's cgroup. Envoy must refuse requests (shed load) when its heap
+// and sockets together are near the memory limit, until they fall below a lower threshold. Socket memory is rounded
+// down, because a change of Envoy's runtime keys is costly.
 func (previous memoryState) next(m cgroupMemory, limit int64) memoryState {
 	step := max(limit/socketSteps, 1)
 	threshold := int64(shedPercent)
@@ -82,7 +86,9 @@ func (s memoryState) runtimeKeys() map[string]string {
 	return keys
 }
 
-// watchMemory keeps Envoy's runtime keys up to date until ctx is done.
+// watchMemory passes the socket memory of Envoy's cgroup to Envoy's runtime keys until ctx is done. That memory
+// counts toward the container's limit, but Envoy's overload manager sees only the heap. The proxy reads the value for
+// its buffer limits, and near the limit, the keys make Envoy refuse all requests.
 func (s Supervisor) watchMemory(ctx context.Context, a *admin) {
 	path := memoryStatPath()
 	if path == "" {

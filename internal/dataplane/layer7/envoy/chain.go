@@ -35,8 +35,9 @@ func (l *listener) chainPrefix(h *lb.Host) string {
 	return listenerName(l.source) + "/" + h.Name + "/"
 }
 
-// chain returns nil if the host has no filter chain. A chain contains little besides stable names,
-// because Envoy drains its connections when it changes.
+// chain returns the filter chain for TLS connections to h, which either routes their HTTP requests or passes them
+// through to a backend. It returns nil without TLS, or if h has neither a certificate nor passthrough. A chain
+// contains little besides stable names, because Envoy drains its connections when it changes.
 func (l *listener) chain(h *lb.Host) *filterChain {
 	decrypts := h.Certificate != lb.CertificateID{}
 	chain := &listenerv3.FilterChain{
@@ -84,6 +85,8 @@ func (l *listener) statPrefix(h *lb.Host) string {
 	return defaultStatPrefix
 }
 
+// downstreamTLS returns the settings with which Envoy terminates TLS for h: its certificates, versions and ciphers,
+// and the verification of client certificates.
 func downstreamTLS(h *lb.Host) *tlsv3.DownstreamTlsContext {
 	c := &tlsv3.DownstreamTlsContext{CommonTlsContext: usingCertificates(h.Certificates()...)}
 	c.CommonTlsContext.TlsParams = tlsParameters(h.TLS)
@@ -117,6 +120,8 @@ func networkFilter(name string, config proto.Message) *listenerv3.Filter {
 // tunnels and the longest default duration of a Kubernetes watch.
 const passthroughIdleTimeout = 2 * time.Hour
 
+// passthroughFilters returns the network filters that forward a TLS connection as a TCP stream to one of the weighted
+// backends in shares. If sources is not empty, only those clients may connect.
 func passthroughFilters(route string, shares []lb.Share, sources []netip.Prefix) (filters []*listenerv3.Filter) {
 	if len(sources) > 0 {
 		filters = append(filters, networkFilter("sources", &networkrbacv3.RBAC{StatPrefix: "sources", Rules: allowOnly(sources)}))
@@ -218,7 +223,8 @@ func newAccessLog(name string, config proto.Message) *accesslogv3.AccessLog {
 	return &accesslogv3.AccessLog{Name: name, ConfigType: &accesslogv3.AccessLog_TypedConfig{TypedConfig: pack(config)}}
 }
 
-// accessLog omits the query, which often contains credentials.
+// accessLog returns the logger that writes a line of JSON per request to Envoy's standard output. It omits the query,
+// which often contains credentials.
 func accessLog() *accesslogv3.AccessLog {
 	fields := &structpb.Struct{Fields: map[string]*structpb.Value{
 		"time":        structpb.NewStringValue("%START_TIME%"),

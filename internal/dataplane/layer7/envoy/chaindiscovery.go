@@ -79,6 +79,8 @@ func (s *session) secretVersions(chain *filterChain) (versions []string) {
 	return versions
 }
 
+// sendChains sends TLS filter chains to Envoy, and records which it rejects. Envoy does not request the certificates
+// of such chains by itself, so temporary clusters that refer to them (see secretLoader) go first.
 func (s *session) sendChains(ctx context.Context, chains []*filterChain) error {
 	loaders := map[string]*resource{}
 	for _, chain := range chains {

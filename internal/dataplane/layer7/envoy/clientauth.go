@@ -30,6 +30,8 @@ const (
 	tooLarge = "FAILED:certificate is too large"
 )
 
+// clientValidation returns the settings with which Envoy verifies client certificates. The handshake succeeds even
+// with an untrusted one, so that a route can answer with an HTTP error or a redirect. See refuseUnverified.
 func clientValidation(auth *lb.ClientAuth) *tlsv3.CommonTlsContext_ValidationContext {
 	validation := &tlsv3.CertificateValidationContext{
 		TrustedCa:              inline([]byte(auth.CABundle)),
@@ -107,6 +109,8 @@ func clientAuthParts(h *lb.Host) []*routePart {
 	}}
 }
 
+// refuseUnverified returns the route that answers clients without a valid certificate with status 400, or redirects
+// them to the host's error URL. If certificates are optional, it matches only clients that presented an invalid one.
 func refuseUnverified(h *lb.Host) *routev3.Route {
 	auth := h.ClientAuth
 	route := refuseClients(h, http.StatusBadRequest)
@@ -122,6 +126,8 @@ func refuseUnverified(h *lb.Host) *routev3.Route {
 	return route
 }
 
+// refuseClients returns a route that answers the requests for h that meet the conditions with status. The access log
+// gives the client certificate as the reason.
 func refuseClients(h *lb.Host, status uint32, conditions ...*routev3.HeaderMatcher) *routev3.Route {
 	return &routev3.Route{
 		Name:     routeName(h.Tenant, h.ClientAuth.Route),
@@ -193,7 +199,7 @@ func (s *session) addRejectedClientCAs(l *layer7.Listener, unusable map[lb.Certi
 	}
 }
 
-// handshakeProblem says why h cannot have a filter chain, or is empty.
+// handshakeProblem returns why Envoy cannot use one of h's certificates or its client CAs, or "" if it can use all.
 func (l *listener) handshakeProblem(h *lb.Host) string {
 	for _, id := range h.Certificates() {
 		if problem := l.unusable[id]; problem != "" {

@@ -117,6 +117,8 @@ func (b *backend) reject() {
 	b.cluster = newResource(clusterType, name, encode(empty))
 }
 
+// newBackend encodes the Envoy cluster and the endpoint list for one use of a backend. An endpoint behind a tunnel
+// gets the address that logs should show as its hostname.
 func newBackend(use backendUse, b *layer7.Backend) *backend {
 	name := use.clusterName()
 	locality := &endpointv3.LocalityLbEndpoints{}
@@ -137,6 +139,8 @@ func newBackend(use backendUse, b *layer7.Backend) *backend {
 	}
 }
 
+// cluster returns the Envoy cluster for one use of a backend. Ordinary requests, rules with retries, upgrades,
+// mirrors and TLS passthrough need different settings, so each has its own cluster.
 func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	endpointSource := fromStream()
 	// If the proxy stops between a cluster and its endpoints, the default timeout unblocks Envoy.
@@ -183,6 +187,8 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	return c
 }
 
+// circuitBreakers applies the tenant's limit on concurrent requests, or on connections for passthrough, to one
+// cluster. The limit is lower for mirrors, and for backends whose rules enlarge requests.
 func circuitBreakers(use backendUse, b *layer7.Backend) *clusterv3.CircuitBreakers {
 	requests := cmp.Or(b.MaxRequests, math.MaxInt32)
 	if use.kind == forMirrors {
@@ -202,6 +208,8 @@ func circuitBreakers(use backendUse, b *layer7.Backend) *clusterv3.CircuitBreake
 	return &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{thresholds}}
 }
 
+// protocolOptions returns the HTTP version, connection lifetimes and default retry policy for Envoy's connections to
+// b.
 func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
 	version := &httpv3.HttpProtocolOptions_ExplicitHttpConfig{}
 	if b.HTTP2 {
@@ -228,6 +236,8 @@ func protocolOptions(b *layer7.Backend) *httpv3.HttpProtocolOptions {
 	}
 }
 
+// upstreamTLS returns the TLS settings for Envoy's connections to b. Envoy verifies the backend's certificate, and
+// can present a client certificate, only if b.Verify is set.
 func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
 	common := &tlsv3.CommonTlsContext{
 		AlpnProtocols: alpn,

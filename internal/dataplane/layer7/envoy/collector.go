@@ -63,7 +63,8 @@ type collector struct {
 	cluster *resource
 }
 
-// newCollector returns nil if there is no endpoint.
+// newCollector validates the --otlp-* flags, and prepares the cluster through which Envoy exports logs and traces to
+// an OpenTelemetry collector. It returns nil if there is no endpoint.
 func newCollector(o CollectorOptions, proxy string) (*collector, error) {
 	validPercent := o.TracePercent >= 0 && o.TracePercent <= 100
 	switch {

@@ -65,7 +65,8 @@ func (c *compressors) serve(stream procv3.ExternalProcessor_ProcessServer, setti
 	return awaitResponseEnd(stream)
 }
 
-// isCompressible leaves the conditions that only short responses meet to Envoy.
+// isCompressible reports whether a response is a candidate for compression: it has a body of a compressible media
+// type that is not encoded yet. Envoy checks the remaining conditions, such as the minimum length.
 func isCompressible(response *procv3.HttpHeaders) bool {
 	headers := map[string]string{}
 	for _, h := range response.GetHeaders().GetHeaders() {
@@ -97,7 +98,9 @@ func (a *heapAllowance) setMemoryLimit(bytes float64) {
 	a.memoryLimit = bytes
 }
 
-// take does not wait for a measurement, because Envoy does not answer while it loads a configuration.
+// take reports whether Envoy's heap has room for bytes more of compression state, and counts them if so. When the
+// room gets short, it measures the heap again in the background. It does not wait for that, because Envoy does not
+// answer while it loads a configuration.
 func (a *heapAllowance) take(ctx context.Context, bytes int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -116,6 +119,8 @@ func (a *heapAllowance) take(ctx context.Context, bytes int64) bool {
 	return true
 }
 
+// refresh measures Envoy's heap again. takenBefore is the memory that was granted before the measurement began. The
+// new value includes it, so it no longer counts separately.
 func (a *heapAllowance) refresh(ctx context.Context, takenBefore int64) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

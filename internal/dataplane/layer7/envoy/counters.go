@@ -138,7 +138,8 @@ func (s *Server) readStatistics(ctx context.Context, desired *update) ([]telemet
 	return all.samples, nil
 }
 
-// add reads the statistics of one process.
+// add reads the per-Route traffic counters, connection failures and ejection gauges of one Envoy process into r.
+// Several processes run while Envoy is replaced.
 func (r *routeStatistics) add(ctx context.Context, a *admin) error {
 	process, err := a.processID()
 	if err != nil {
@@ -181,6 +182,7 @@ func parseKey(metric *dto.Metric) (route lb.ObjectRef, outcome string) {
 	return route, outcome
 }
 
+// statKey returns the label value that says which Route or cluster an Envoy statistic belongs to.
 func statKey(metric *dto.Metric) (key string) {
 	for _, label := range metric.Label {
 		switch label.GetName() {
@@ -193,7 +195,8 @@ func statKey(metric *dto.Metric) (key string) {
 	return key
 }
 
-// countersOf converts a statistic. part tells it from the Route's other ones.
+// countersOf converts one Envoy statistic of a Route to traffic counters. part distinguishes it from the Route's
+// other statistics, each of which is its own series because Envoy evicts idle ones separately.
 func countersOf(family, outcome string, metric *dto.Metric) (part string, c telemetry.Counters) {
 	n := uint64(metric.GetCounter().GetValue())
 	switch family {
@@ -217,7 +220,8 @@ func countersOf(family, outcome string, metric *dto.Metric) (part string, c tele
 	return "", telemetry.Counters{}
 }
 
-// requestsOf takes the first digit of a status and Envoy's response flags, such as "5/UF,URX".
+// requestsOf converts n requests with the same outcome to counters by status class, and counts them as backend errors
+// if the backend failed. outcome is the first digit of the status and Envoy's response flags, such as "5/UF,URX".
 func requestsOf(outcome string, n uint64) (c telemetry.Counters) {
 	digit, flags, _ := strings.Cut(outcome, "/")
 	class, err := strconv.Atoi(digit)
@@ -245,6 +249,8 @@ func requestsOf(outcome string, n uint64) (c telemetry.Counters) {
 	return c
 }
 
+// latencyOf converts Envoy's cumulative histogram of request durations in milliseconds to Fairlead's latency buckets
+// and sum.
 func latencyOf(h *dto.Histogram) (c telemetry.Counters) {
 	bounds := telemetry.LatencyBounds()
 	if len(h.GetBucket()) < len(bounds) {

@@ -77,6 +77,9 @@ type backendDials struct {
 	succeeded float64
 }
 
+// update adds the failed and successful requests since the previous read of Envoy's statistics to the totals that
+// Dials returns. It tracks only backends with recent connection failures. Envoy counts successes by Route, so they
+// are divided among the failing backends of each Route.
 func (d *dialTotals) update(now routeStatistics, c *layer7.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -21,7 +21,8 @@ const (
 // SetDraining implements dataplane.ClientDrainer.
 func (s *Server) SetDraining(draining bool) { s.draining.Store(draining) }
 
-// NeedsProxy implements layer7.ExternalServer.
+// NeedsProxy implements layer7.ExternalServer. It is true if any rule authenticates requests, because Envoy must call
+// the proxy for each of those.
 func (s *Server) NeedsProxy() bool {
 	desired := s.desiredUpdate()
 	if desired == nil {

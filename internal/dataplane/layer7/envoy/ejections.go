@@ -50,7 +50,9 @@ func newEjections() *ejections {
 	return &ejections{epoch: dataplane.NewCounterEpoch(), totals: map[lb.ObjectRef]time.Duration{}}
 }
 
-// readEjections updates s.ejections. ejecting is routeStatistics.ejecting. The caller must hold s.reading.
+// readEjections finds the endpoints that Envoy's outlier detection has taken out of rotation, and updates
+// s.ejections. Listing them is expensive, so it asks only about the tenants whose statistics show an ejection, which
+// ejecting identifies. The caller must hold s.reading.
 func (s *Server) readEjections(ctx context.Context, ejecting map[string]bool, desired *update) {
 	e := s.ejections
 	e.mu.Lock()
@@ -92,7 +94,7 @@ func tenantsWithStats(labels map[string]bool, c *layer7.Config) (tenants []strin
 	return slices.Sorted(maps.Keys(found))
 }
 
-// add reads the clusters of some tenants from one process.
+// add asks one Envoy process for the ejected endpoints of the given tenants, and adds them to e.
 func (e ejectedEndpoints) add(ctx context.Context, a *admin, tenants []string) error {
 	// See clusterName. The dot omits a name with a line break, which could forge lines about another tenant.
 	query := url.Values{"filter": {"^[a-z]+/(?:" + strings.Join(tenants, "|") + ")/.*$"}}
@@ -130,7 +132,8 @@ func parseEjection(line string) (id lb.BackendID, endpoint netip.AddrPort, isEje
 	return lb.BackendID{Tenant: lb.TenantID(parts[1]), Pool: lb.PoolID(parts[2])}, endpoint, err == nil
 }
 
-// update assumes that the endpoints have been ejected since the previous call.
+// update stores the endpoints that Envoy has currently ejected, and adds to each affected Route's total ejection
+// time. It assumes that they have been ejected since the previous call. A positive pause postpones the next read.
 func (e *ejections) update(ejected ejectedEndpoints, desired *update, pause time.Duration, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -3,6 +3,10 @@
 //
 // The package has its own xDS server, because Apply must decide what each response contains and wait
 // for its acknowledgment. The caches of go-control-plane hide both.
+//
+// Start reading at Server.Apply, and then at session.sync, which orders the updates for one Envoy process. The
+// rule_*.go files each render one feature of a rule. Supervisor runs Envoy, and replacement.go describes how a new
+// Envoy takes over from an old one.
 package envoy
 
 import (
@@ -138,6 +142,7 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
+// start opens the xDS socket to which Envoy connects, unless it is already open. The caller must hold s.mu.
 func (s *Server) start() error {
 	if s.listening {
 		return nil
@@ -167,8 +172,9 @@ func (s *Server) Close(ctx context.Context) error {
 	return nil
 }
 
-// Apply implements layer7.Server. If ctx ends first, the update continues, and Changed is signaled
-// when it is complete.
+// Apply implements layer7.Server. It hands c to the session of each connected Envoy, and waits until they have
+// applied it. If no Envoy is connected, it reports all listeners as unavailable. If ctx ends first, the update
+// continues, and Changed is signaled when it is complete.
 func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
@@ -276,6 +282,8 @@ func (s *Server) addSession(current *session) {
 	wake.Signal(s.progress)
 }
 
+// removeSession forgets an Envoy whose xDS stream has ended. If the cause was a timeout, Apply gives it time to
+// reconnect before it reports the listeners as unavailable.
 func (s *Server) removeSession(current *session, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

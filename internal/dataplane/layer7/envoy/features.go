@@ -83,7 +83,9 @@ func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
 // enabledWithoutSettings returns an entry of TypedPerFilterConfig that only makes its filter run.
 func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Config: &anypb.Any{}}) }
 
-// httpFilterChain returns the filters for requests and upgrades.
+// httpFilterChain returns a listener's HTTP filters in the order of execution. All but the router are disabled by
+// default, and each route or table enables those that it needs. A rule can therefore start to use a feature without
+// changing the listener, which would drain its connections.
 func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
 	filters := []*httpFilter{&markFilter, &listenerSourcesFilter, &checksFilter, &blockFilter, &dotSegmentsFilter, &mergeFilter, &refusalPagesFilter}
 	for _, f := range ruleFeatures {

@@ -33,6 +33,8 @@ type grpcServer struct {
 	streams    sync.WaitGroup
 }
 
+// newGRPCServer returns the server for all of Envoy's calls to the proxy: xDS, access logs, and the checks of
+// requests.
 func newGRPCServer() *grpcServer {
 	stopping := make(chan struct{})
 	s := &grpcServer{stopping: stopping, endStreams: sync.OnceFunc(func() { close(stopping) })}

@@ -17,7 +17,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// encodeStep returns a VirtualHost message for a rule or guard.
+// encodeStep returns the Envoy routes for one rule or guard of a host, as an encoded VirtualHost message. A guard's
+// routes refuse the request.
 func encodeStep(h *lb.Host, step lb.Step) []byte {
 	if step.Guard == lb.GuardDotSegments {
 		return refuseDotSegments()
@@ -114,7 +115,9 @@ const validAuthority = lb.HostnamePattern + lb.PortPattern
 // hosts share. Envoy cannot disable the filters of such a list, so the optional ones cannot join it.
 var checksFilter = httpFilter{name: "checks", config: &filterchainv3.FilterChainConfig{}}
 
-// checksSettings returns a table's settings for checksFilter.
+// checksSettings returns the checks that run for every request in a listener's route tables. They refuse overlong
+// paths and invalid ports in the Host header, and remove other spellings of trusted headers if the listener allows
+// such names.
 func checksSettings(l *layer7.Listener) *filterchainv3.FilterChainConfigPerRoute {
 	filters := []*corev3.TypedExtensionConfig{
 		{Name: "long-path", TypedConfig: pack(refusal(http.StatusRequestURITooLong, hasLongPath()))},

@@ -21,7 +21,8 @@ type leftovers struct {
 	counters map[telemetry.Series]telemetry.Counters
 }
 
-// loadLeftovers starts without any if the file is missing or invalid.
+// loadLeftovers reads the counters of removed Routes that an earlier proxy process saved, so that their traffic does
+// not count again if the Routes return. It starts without any if the file is missing or invalid.
 func loadLeftovers(path string) *leftovers {
 	l := &leftovers{path: path, counters: map[telemetry.Series]telemetry.Counters{}}
 	var samples []telemetry.Sample
@@ -68,6 +69,8 @@ func (l *leftovers) subtract(samples []telemetry.Sample, routes map[lb.ObjectRef
 	return current, nil
 }
 
+// replace sets the counters of removed Routes, and saves them atomically for the next proxy process if they have
+// changed.
 func (l *leftovers) replace(counters map[telemetry.Series]telemetry.Counters) error {
 	if maps.Equal(counters, l.counters) {
 		return nil

@@ -205,7 +205,8 @@ func clientConnections(stats map[string]float64) (total int) {
 	return total
 }
 
-// tenantLoads takes statistics whose names end with a tenant and a measure.
+// tenantLoads sums Envoy's statistics into the connections, requests and refusals of each tenant, for the proxy's
+// limits. The names of the statistics end with a tenant and a measure, as in "cluster.TENANT.upstream_rq_active".
 func tenantLoads(stats map[string]float64) map[lb.TenantID]layer7.TenantLoad {
 	loads := map[lb.TenantID]layer7.TenantLoad{}
 	for name, value := range stats {
@@ -237,6 +238,8 @@ func (s *Server) Refuse(ctx context.Context, refusals map[lb.TenantID]layer7.Ref
 	return s.eachEnvoy(func(a *admin) error { return s.refuseIn(ctx, a, refusals) })
 }
 
+// refuseIn updates the runtime keys of one Envoy, so that it applies exactly the given refusals, and reports long
+// requests only if that is wanted. It sends only the keys that differ.
 func (s *Server) refuseIn(ctx context.Context, a *admin, refusals map[lb.TenantID]layer7.Refusal) error {
 	current, err := a.runtime(ctx)
 	if err != nil {

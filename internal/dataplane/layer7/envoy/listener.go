@@ -91,6 +91,7 @@ func (l *listener) assemble(previous *listener, paced map[lb.TenantID]bool) {
 	}
 }
 
+// assemblePlain builds the Envoy listener and the single route table for a port without TLS.
 func (l *listener) assemblePlain() {
 	name := listenerName(l.source)
 	l.tables = []*resource{table(name, tableHeader(l.source), l.plainVirtualHosts())}
@@ -117,6 +118,8 @@ func (l *listener) assemblePlain() {
 // hostChains holds nil for the hosts that have no filter chain.
 type hostChains map[*lb.Host]*filterChain
 
+// wantedChains returns the TLS filter chain that each host should have if no change is delayed. A host without a
+// usable certificate gets none.
 func (l *listener) wantedChains() hostChains {
 	chains := make(hostChains, len(l.hosts))
 	for h, encoded := range l.hosts {
@@ -145,6 +148,9 @@ func (l *listener) chainWithUsableCertificates(h *lb.Host) *filterChain {
 	return l.chain(&reduced)
 }
 
+// assembleTLS builds the Envoy listener, filter chains and route tables for a TLS port. If no tenant's change to the
+// selection of chains is applied, it keeps the previous listener resource, because Envoy holds each replaced version
+// in memory while it drains.
 func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
 	chains, withoutSNI := l.selectChains(previous, paced)
 	l.chains = map[string]*filterChain{}

@@ -83,7 +83,7 @@ func liveLog() *accesslogv3.AccessLog {
 	return logger
 }
 
-// loggedRoutes returns the routeName of each selected Route of a host.
+// loggedRoutes returns the routeName of each Route of a host for which someone has requested live access logs.
 func loggedRoutes(h *lb.Host, selection *layer7.LogSelection) (names []string) {
 	add := func(tenant lb.TenantID, route string) {
 		if selection.Has(layer7.RouteRef(tenant, route)) {
@@ -97,7 +97,8 @@ func loggedRoutes(h *lb.Host, selection *layer7.LogSelection) (names []string) {
 	return slices.Compact(names)
 }
 
-// logsMatch reports whether the listener logs exactly the selected Routes.
+// logsMatch reports whether the listener sends live access logs for exactly the selected Routes. If not, its route
+// tables must be built again.
 func (l *listener) logsMatch(selection *layer7.LogSelection) bool {
 	if selection == l.logged {
 		return true
@@ -110,7 +111,8 @@ func (l *listener) logsMatch(selection *layer7.LogSelection) bool {
 	return true
 }
 
-// markLogged enables markFilter on the logged routes of a VirtualHost message.
+// markLogged turns on live access logs in an encoded VirtualHost message. It enables markFilter on the Envoy routes
+// of the Routes that someone is watching, and on those after which a request can continue on any route.
 func (h *host) markLogged(encoded []byte) []byte {
 	if len(h.logged) == 0 {
 		return encoded
@@ -162,6 +164,8 @@ func (v service) StreamAccessLogs(stream logservicev3.AccessLogService_StreamAcc
 	}
 }
 
+// logEntry converts an access log entry from Envoy to a live log entry. It uses the method, host and path that
+// markFilter saved before any rewrite, and omits the query, which often contains credentials.
 func logEntry(in *datav3.HTTPAccessLogEntry) telemetry.LogEntry {
 	common := in.GetCommonProperties()
 	saved := common.GetMetadata().GetFilterMetadata()[metadataNamespace].GetFields()

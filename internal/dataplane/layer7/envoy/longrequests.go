@@ -121,6 +121,8 @@ func (s *Server) LongRequests() []layer7.LongRequest {
 	return slices.Collect(maps.Values(l.running))
 }
 
+// recordHTTP handles Envoy's report about a long HTTP request. It estimates how many bytes Envoy holds for the
+// request, so that the proxy can reset the heaviest ones when memory is short.
 func (l *longRequests) recordHTTP(entry *datav3.HTTPAccessLogEntry) {
 	common := entry.GetCommonProperties()
 	// The counts on the wire include headers and framing, so a difference remains only while a body waits.
@@ -150,7 +152,8 @@ func (l *longRequests) recordTCP(entry *datav3.TCPAccessLogEntry) {
 	l.record(common, layer7.LongRequest{Route: parseRouteName(common.GetCustomTags()[routeTag])})
 }
 
-// record adds the addresses in entry to r.
+// record stores a periodic report about a running request, with the socket addresses from entry, by which the proxy
+// finds its connections. Envoy's final report removes the request.
 func (l *longRequests) record(entry *datav3.AccessLogCommon, r layer7.LongRequest) {
 	r.Client = parseSocketAddress(entry.GetDownstreamRemoteAddress()).Addr()
 	r.ClientLocal, _ = netip.ParseAddrPort(entry.GetCustomTags()[listenerTag]) // An invalid address matches no socket.

@@ -55,7 +55,9 @@ func (p *pacer) charge(tenant lb.TenantID, bytes int) {
 	p.debts[tenant] = debt{bytes: p.debts[tenant].bytes + float64(bytes), freedAt: p.now.Add(drainTime)}
 }
 
-// advance reduces the debts in equal parts, and returns the tenants that are paced.
+// advance moves the pacer's clock to now, and returns the tenants whose listener changes must wait ("paced" tenants).
+// A tenant's debt estimates the memory that Envoy still holds for the listeners and filter chains that it has
+// replaced. All debts shrink equally over time, and a tenant is paced while its debt exceeds its share.
 func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
 	allowance := p.memoryLimit * drainingFraction
 	repaid := allowance * now.Sub(p.now).Seconds() / drainTime.Seconds()
@@ -81,7 +83,9 @@ func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
 	return paced
 }
 
-// chargeUpdate charges for what drains when a listener is replaced. next is nil if it is removed.
+// chargeUpdate adds the memory that Envoy keeps while a replaced TLS listener drains to the debts of the tenants that
+// caused the change. A tenant with too much debt must wait with further changes. next is nil if the listener is
+// removed.
 func (p *pacer) chargeUpdate(previous, next *listener) {
 	for name, chain := range previous.chains {
 		if next == nil || next.chains[name] == nil {
@@ -119,6 +123,8 @@ type selectedChain struct {
 	name string
 }
 
+// newSelection records which filter chain each TLS server name selects. Comparing two selections shows which tenants
+// have changed a listener.
 func (l *listener) newSelection(chains hostChains, withoutSNI *filterChain) selection {
 	s := make(selection, len(l.source.Hosts))
 	for _, h := range l.source.Hosts {
@@ -151,7 +157,8 @@ func (l *listener) causeOf(h *lb.Host) lb.TenantID {
 	return l.source.ID.Tenant
 }
 
-// narrowedBy returns the wildcard and default hosts that lose clients to a new name of their tenant in next.
+// narrowedBy returns the wildcard and default hosts that lose clients to a new name of their tenant in next, such as
+// *.example.com when a.example.com is added. While the new name is delayed, its clients still reach those hosts.
 func (s selection) narrowedBy(next selection) map[string]bool {
 	narrowed := map[string]bool{}
 	for name, chain := range next {
@@ -167,6 +174,7 @@ func (s selection) narrowedBy(next selection) map[string]bool {
 	return narrowed
 }
 
+// bytes estimates Envoy's memory for the matcher that selects a filter chain by server name.
 func (s selection) bytes() (bytes int) {
 	for name := range s {
 		if lb.IsWildcard(name) {
@@ -195,8 +203,9 @@ func (l *listener) changedTenants(wanted selection) map[lb.TenantID]bool {
 	return tenants
 }
 
-// selectChains returns the filter chains to serve, and sets l.changedBy and l.delayed. A paced tenant
-// gets no new chains, but loses its outdated ones, so that no restriction waits.
+// selectChains returns the filter chains that a TLS listener serves now, and sets l.changedBy and l.delayed. paced
+// holds the tenants that have changed their TLS hosts so often that draining chains use too much of Envoy's memory.
+// Such a tenant gets no new chains, but loses its outdated ones, so that no restriction waits.
 func (l *listener) selectChains(previous *listener, paced map[lb.TenantID]bool) (chains hostChains, withoutSNI *filterChain) {
 	chains = l.wantedChains()
 	withoutSNI = l.chainWithoutSNI(chains)
@@ -233,8 +242,9 @@ func (l *listener) selectChains(previous *listener, paced map[lb.TenantID]bool) 
 	return chains, withoutSNI
 }
 
-// interimChain returns the previous chain of a server name if it is usable, and differs from the wanted one
-// at most in its certificate. Otherwise it returns nil.
+// interimChain returns the filter chain that keeps serving a server name while its tenant's changes are delayed. That
+// is the previous chain if it is usable and differs from the wanted one at most in its certificate. Otherwise it is
+// nil.
 func (l *listener) interimChain(previous *listener, serverName string, wanted *filterChain) *filterChain {
 	current := previous.chains[previous.selection[serverName].name]
 	if current == nil || wanted == nil || slices.ContainsFunc(current.certificates, l.isUnusable) {
@@ -267,7 +277,8 @@ func (l *listener) canCatchUp(paced map[lb.TenantID]bool) bool {
 	return false
 }
 
-// assemblePaced assembles the successor of one of s.listeners, or a new listener.
+// assemblePaced builds the Envoy resources of a new or changed listener. It holds back the TLS changes of the tenants
+// in s.paced, which have made too many recently, unless the whole listener must be rebuilt anyway.
 func (s *session) assemblePaced(l *listener) {
 	name := listenerName(l.source)
 	previous := s.listeners[name]
@@ -284,7 +295,9 @@ func (s *session) assemblePaced(l *listener) {
 	}
 }
 
-// chargeUpdates must be called before next replaces s.listeners.
+// chargeUpdates charges each tenant for the memory of its listeners and filter chains that next replaces or removes.
+// Envoy keeps those while they drain, and the pacer delays a tenant that causes too many. Call it before next
+// replaces s.listeners.
 func (s *session) chargeUpdates(next map[string]*listener) {
 	for name, previous := range s.listeners {
 		successor := next[name]

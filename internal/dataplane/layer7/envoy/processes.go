@@ -18,7 +18,8 @@ const idField = "fairlead_id"
 
 var adminSocketPattern = regexp.MustCompile(`^admin(-[\w.-]+)?\.sock$`)
 
-// adminSocketOf takes "" for an Envoy without a supervisor.
+// adminSocketOf returns the path of the admin socket of the Envoy with the given ID, which is "" without a
+// supervisor. It refuses an ID that is not safe in a file name.
 func adminSocketOf(dir, id string) (string, error) {
 	name := adminSocket
 	if id != "" {

@@ -131,7 +131,7 @@ func refusalReason(in *datav3.HTTPAccessLogEntry) string {
 	return layer7.ReasonUnsafePath
 }
 
-// failureReason explains Envoy's response flags, or is empty.
+// failureReason converts Envoy's response flags to the reason that live access logs show, or to "" if none applies.
 func failureReason(common *datav3.AccessLogCommon, details string) string {
 	flags := common.GetResponseFlags()
 	switch {

@@ -82,7 +82,9 @@ func (s *Server) setPhase(current *session, next phase) {
 	s.notify(current)
 }
 
-// advancePhase returns the phase that Envoy should be in.
+// advancePhase decides the next step in replacing one Envoy with another, and returns the phase that current should
+// be in. A starting Envoy begins to serve once it is configured. A terminating one is retired once another can take
+// over.
 func (s *Server) advancePhase(ctx context.Context, current *session) phase {
 	mustRetire := s.hasSuccessor(current) && current.isTerminating(ctx)
 
@@ -141,7 +143,8 @@ func (s *Server) admit(ctx context.Context, candidate *session) {
 	}
 }
 
-// enterPhase can be repeated after an error.
+// enterPhase stores the new phase in Envoy's runtime keys, where its supervisor reads it, and closes the listeners of
+// a retired Envoy. It can be repeated after an error.
 func (s *Server) enterPhase(ctx context.Context, current *session, next phase) error {
 	if err := current.admin.modifyRuntime(ctx, map[string]string{phaseKey: string(next)}); err != nil {
 		return err
@@ -152,8 +155,9 @@ func (s *Server) enterPhase(ctx context.Context, current *session, next phase) e
 	return nil
 }
 
-// closeListeners holds new connections back meanwhile. The kernel would otherwise reset those that it has
-// assigned to this Envoy, and that Envoy has yet to accept.
+// closeListeners makes a retired Envoy stop accepting connections, so that its successor gets them all. It briefly
+// drops new SYNs meanwhile. The kernel would otherwise reset the connections that it has assigned to this Envoy, and
+// that Envoy has yet to accept.
 func (s *Server) closeListeners(ctx context.Context, current *session) error {
 	// An update would wait forever for a listener that is closed while it starts.
 	current.updating.Lock()

@@ -32,6 +32,8 @@ func newRequestTotals(refresh func()) *requestTotals {
 
 func (r *requestTotals) Describe(out chan<- *prometheus.Desc) { out <- r.desc }
 
+// Collect implements prometheus.Collector. It exports each tenant's requests by status class, as of the last read of
+// Envoy's statistics, and starts another read if one is due.
 func (r *requestTotals) Collect(out chan<- prometheus.Metric) {
 	r.refresh()
 
@@ -46,7 +48,8 @@ func (r *requestTotals) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// update takes all of Envoy's samples. It forgets the tenants that have none.
+// update adds the requests since the previous read of Envoy's statistics to each tenant's totals. Envoy evicts idle
+// statistics, so their plain sum could fall. It forgets the tenants that have no samples.
 func (r *requestTotals) update(samples []telemetry.Sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

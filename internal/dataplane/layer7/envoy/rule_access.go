@@ -99,6 +99,8 @@ func applyPassword(route *routev3.Route, rule *lb.Rule) {
 	}
 }
 
+// applyAuthentication makes Envoy ask the proxy about each request to a rule with an external authenticator. If the
+// authenticator wants the request's body, Envoy buffers and sends it too.
 func applyAuthentication(route *routev3.Route, rule *lb.Rule) {
 	auth := rule.ExternalAuth
 	if auth == nil || onlyRedirectsToHTTPS(route, rule) {
@@ -124,6 +126,8 @@ func authenticationSettings(rule *lb.Rule, body *extauthzv3.BufferSettings) *ext
 	return &extauthzv3.ExtAuthzPerRoute{Override: &extauthzv3.ExtAuthzPerRoute_CheckSettings{CheckSettings: settings}}
 }
 
+// applyClientLimits makes Envoy ask the proxy whether a request is within the rule's rate and concurrency limits for
+// its client. The limits travel as metadata of the call. If the proxy is down, Envoy serves the request.
 func applyClientLimits(route *routev3.Route, rule *lb.Rule) {
 	if rule.ClientLimits == nil || onlyRedirectsToHTTPS(route, rule) {
 		return

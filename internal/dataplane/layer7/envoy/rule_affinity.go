@@ -17,6 +17,8 @@ import (
 // route's cluster, so a client cannot choose another destination.
 var sessionFilter = httpFilter{name: "session", config: &sessionv3.StatefulSession{}}
 
+// applyAffinity keeps a client's requests on one endpoint, by a session cookie, a session header, or a hash of parts
+// of the request.
 func applyAffinity(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRoute()
 	switch {
@@ -31,6 +33,7 @@ func applyAffinity(route *routev3.Route, rule *lb.Rule) {
 	}
 }
 
+// sessionConfig returns the settings for cookie affinity, with which Envoy stores the chosen endpoint in a cookie.
 func sessionConfig(c *lb.AffinityCookie) *sessionv3.StatefulSessionPerRoute {
 	cookie := &httptypev3.Cookie{Name: c.Name, Path: c.Path, Ttl: durationpb.New(c.MaxAge)}
 	if c.Domain != "" {
@@ -70,6 +73,8 @@ func hashPolicies(key lb.Template) (policies []*routev3.RouteAction_HashPolicy) 
 	return policies
 }
 
+// hashPolicy returns the Envoy setting that adds one variable of an affinity hash key, such as the client's address
+// or a cookie, to the hash that selects the endpoint.
 func hashPolicy(part lb.TemplatePart) *routev3.RouteAction_HashPolicy {
 	switch part.Variable {
 	case lb.VariableClient:

@@ -21,6 +21,7 @@ const (
 // route. The messages of a WebSocket must not count as a request body.
 var bodyLimitFilter = httpFilter{name: "body-limit", config: &filterchainv3.FilterChainConfig{}, skipForUpgrades: true}
 
+// applyBodyLimit makes Envoy refuse requests whose body exceeds the rule's MaxBodyBytes.
 func applyBodyLimit(route *routev3.Route, rule *lb.Rule) {
 	if rule.MaxBodyBytes <= 0 {
 		return

@@ -97,6 +97,7 @@ func askForCompressor(rule *lb.Rule) *corev3.TypedExtensionConfig {
 	})}
 }
 
+// compressor returns the Envoy filter that compresses responses with one content encoding, such as gzip or br.
 func compressor(encoding string, library proto.Message) *corev3.TypedExtensionConfig {
 	return &corev3.TypedExtensionConfig{Name: encoding, TypedConfig: pack(&compressorv3.Compressor{
 		CompressorLibrary: &corev3.TypedExtensionConfig{Name: encoding, TypedConfig: pack(library)},

@@ -20,6 +20,8 @@ import (
 // responses only with its headers.
 var corsFilter = httpFilter{name: "cors", config: &corsv3.Cors{}}
 
+// applyCORS enables Envoy's CORS filter with the rule's policy. It skips a policy that answers with the origin "*",
+// which corsRoutes implements instead.
 func applyCORS(route *routev3.Route, rule *lb.Rule) {
 	c := rule.CORS
 	if c == nil || sendsWildcardOrigin(c) {
@@ -50,6 +52,7 @@ func applyVaryOrigin(route *routev3.Route, rule *lb.Rule) {
 	}
 }
 
+// originMatchers converts the allowed origins of a CORS policy, which can have wildcards, to Envoy's matchers.
 func originMatchers(c *lb.CORS) (matchers []*matcherv3.StringMatcher) {
 	if c.AllowsAnyOrigin() {
 		return []*matcherv3.StringMatcher{regexMatcher(".*")}
@@ -91,7 +94,8 @@ func corsRoutes(route *routev3.Route, c *lb.CORS) (routes []*routev3.Route) {
 	return routes
 }
 
-// addCORSHeaders takes the format string for the allowed origin.
+// addCORSHeaders makes a route add the Access-Control-* response headers itself, without Envoy's CORS filter. origin
+// is an Envoy format string for the allowed origin.
 func addCORSHeaders(route *routev3.Route, c *lb.CORS, origin string) {
 	set := func(name, format string) {
 		if format != "" {

@@ -38,7 +38,9 @@ var (
 	refusalPagesFilter = httpFilter{name: "refusal-pages", config: &customresponsev3.CustomResponse{}}
 )
 
-// applyErrorPages must run after applyHeaderChanges.
+// applyErrorPages replaces the responses that have one of the configured statuses with a page from the rule's error
+// backend. Envoy routes the request again internally, with headers that describe the error, and errorPageRoute
+// matches it. applyErrorPages must run after applyHeaderChanges.
 func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 	pages := rule.ErrorPages
 	if pages == nil || route.GetRedirect() != nil {
@@ -87,6 +89,7 @@ func errorCluster(pages *lb.ErrorPages) string {
 	return backendUse{id: pages.Backend, kind: forRequests}.clusterName()
 }
 
+// needsPage returns the condition under which Envoy replaces a response with a custom error page.
 func needsPage(pages *lb.ErrorPages) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	// Envoy cannot route an upgrade or an unfinished upload again. After trying, it would never send an
 	// error that has no body.
@@ -174,6 +177,8 @@ func routeForOriginal(page *routev3.Route, rule *lb.Rule) *routev3.Route {
 	return route
 }
 
+// errorPageRoute returns the route that fetches a custom error page from the rule's error backend. It matches the
+// internal header that applyErrorPages sets when Envoy routes a failed request again.
 func errorPageRoute(l *layer7.Listener, rule *lb.Rule) *routev3.Route {
 	name := errorCluster(rule.ErrorPages)
 	route := &routev3.Route{

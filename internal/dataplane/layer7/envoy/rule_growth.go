@@ -116,6 +116,8 @@ func (t *reservations) setMemoryLimit(bytes float64) {
 	t.memoryLimit = bytes
 }
 
+// acquire reserves memory for a request that a rule is about to enlarge. It returns false if the tenant's
+// reservations would exceed their share of Envoy's memory limit.
 func (t *reservations) acquire(r reservation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,7 +140,9 @@ func (t *reservations) release(r reservation) {
 	}
 }
 
-// serve answers reservationFilter.
+// serve handles the call that Envoy's reservationFilter makes before a rule enlarges a request, for example with long
+// headers. It reserves the memory until the response ends, or refuses the request if the tenant has reserved too
+// much.
 func (t *reservations) serve(stream procv3.ExternalProcessor_ProcessServer, settings string) error {
 	var r reservation
 	if err := json.Unmarshal([]byte(settings), &r); err != nil {

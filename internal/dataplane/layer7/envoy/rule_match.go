@@ -11,6 +11,8 @@ import (
 
 const matchFeatures = lb.FeatureRegexPaths | lb.FeatureHeaderMatches | lb.FeatureRequestMatches | lb.FeaturePercent
 
+// applyMatch sets the conditions under which a route matches: the rule's path, method, headers and query parameters,
+// and the percentage of requests if the rule takes only some.
 func applyMatch(route *routev3.Route, rule *lb.Rule) {
 	match := route.Match
 	switch {

@@ -7,6 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// applyMirrors makes Envoy send copies of a route's requests to the rule's mirror backends. It discards their
+// responses.
 func applyMirrors(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRoute()
 	if action == nil {

@@ -20,6 +20,7 @@ var redirectCodes = map[int]routev3.RedirectAction_RedirectResponseCode{
 
 var standardPorts = map[string]uint32{"http": 80, "https": 443}
 
+// applyRedirect sets the status, scheme and port of a route that redirects. applyRewrites sets its host and path.
 func applyRedirect(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRedirect()
 	if action == nil {

@@ -7,7 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// applyResponse must run after applyHeaderChanges.
+// applyResponse makes a route answer with the rule's fixed status, body and Location. It must run after
+// applyHeaderChanges.
 func applyResponse(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetDirectResponse()
 	if action == nil || rule.Response == nil {

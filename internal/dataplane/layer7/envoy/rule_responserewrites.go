@@ -36,6 +36,8 @@ const rewritesProcessor = "rewrites"
 // responseRewritesFilter must follow sessionFilter, so that it does not see that filter's cookie.
 var responseRewritesFilter = httpFilter{name: "response-rewrites", config: &filterchainv3.FilterChainConfig{}}
 
+// applyResponseRewrites makes Envoy send a response's Location and Set-Cookie headers to the proxy, which rewrites
+// them in rewriteResponse. If the proxy is down, the response passes unchanged.
 func applyResponseRewrites(route *routev3.Route, rule *lb.Rule) {
 	if len(rule.ResponseRewrites) == 0 || route.GetRoute() == nil {
 		return
@@ -62,7 +64,8 @@ func applyResponseRewrites(route *routev3.Route, rule *lb.Rule) {
 	setResponseFilters(route, []*corev3.TypedExtensionConfig{{Name: rewritesProcessor, TypedConfig: pack(processor)}})
 }
 
-// rewriteResponse answers the filter of applyResponseRewrites.
+// rewriteResponse handles Envoy's call for one response of a rule with ResponseRewrites. It returns new Location and
+// Set-Cookie headers, for example to replace a backend's internal name with the public one.
 func rewriteResponse(stream procv3.ExternalProcessor_ProcessServer) error {
 	var rewriter lb.ResponseRewriter
 	settings := strings.Join(metadata.ValueFromIncomingContext(stream.Context(), rewritesKey), "")
@@ -87,6 +90,8 @@ func rewriteResponse(stream procv3.ExternalProcessor_ProcessServer) error {
 	return stream.Send(&procv3.ProcessingResponse{Response: &procv3.ProcessingResponse_ResponseHeaders{ResponseHeaders: answer}})
 }
 
+// rewriteHeaders returns the change that replaces a response's Location and Set-Cookie headers with their rewritten
+// values.
 func rewriteHeaders(rewriter lb.ResponseRewriter, headers []*corev3.HeaderValue) *procv3.HeaderMutation {
 	mutation := &procv3.HeaderMutation{RemoveHeaders: []string{"location", "set-cookie"}}
 	for _, h := range headers {

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/regex"
 )
 
+// applyRewrites applies the rule's new hostname and path to the forwarded request, or to the target of a redirect.
 func applyRewrites(route *routev3.Route, rule *lb.Rule) {
 	if rule.RedirectToHTTPS { // The client repeats the request, and is rewritten then.
 		return
@@ -31,7 +32,8 @@ func applyRewrites(route *routev3.Route, rule *lb.Rule) {
 	}
 }
 
-// pathRewrite returns nil if the rule keeps the path.
+// pathRewrite returns the regular expression and substitution with which Envoy rewrites the path or its prefix, or
+// nil if the rule keeps the path.
 func pathRewrite(rule *lb.Rule) *matcherv3.RegexMatchAndSubstitute {
 	switch {
 	case rule.RewritePrefix != "":

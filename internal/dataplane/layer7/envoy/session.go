@@ -114,7 +114,8 @@ func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 	return s.collectProblems(c), nil
 }
 
-// buildBackends encodes only the backends that have changed.
+// buildBackends encodes only the backends that have changed. It stores their Envoy clusters and endpoints in
+// s.backends, from which addClusters sends them.
 func (s *session) buildBackends(c *layer7.Config) {
 	previous := s.backends
 	s.backends = make(map[backendUse]*backend, len(c.Backends))
@@ -163,6 +164,8 @@ func (s *session) addClusters(ctx context.Context) error {
 	return s.disableClustersWithRejectedTLS(ctx)
 }
 
+// disableClustersWithRejectedTLS replaces each cluster whose CA bundle or client certificate Envoy has rejected with
+// an empty one. Envoy would otherwise keep using the previous TLS settings.
 func (s *session) disableClustersWithRejectedTLS(ctx context.Context) error {
 	xds := s.stream
 	for _, b := range s.backends {
@@ -207,6 +210,8 @@ func (s *session) removeUnused(ctx context.Context) error {
 	return xds.settle(ctx)
 }
 
+// buildSecrets encodes the new and changed certificates of c as Envoy secrets in s.certificates. A changed
+// certificate gets another try if Envoy has rejected its previous version.
 func (s *session) buildSecrets(c *layer7.Config) {
 	previous := s.certificates
 	s.certificates = make(map[lb.CertificateID]*certificate, len(c.Certificates))
@@ -272,7 +277,8 @@ func (s *session) replaceSecret(cert *certificate) error {
 	return nil
 }
 
-// retrySecret sends a replaced certificate again, and makes it usable if Envoy accepts it.
+// retrySecret sends a rejected certificate again on its own, and makes it usable if Envoy accepts it. When Envoy
+// rejects several certificates at once, a valid one may have failed only because of another.
 func (s *session) retrySecret(ctx context.Context, cert *certificate) error {
 	xds := s.stream
 	xds.offer(xds.secrets, cert.secret)
@@ -338,7 +344,9 @@ func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 // of rules for which no budget pays, but a small change is not worth another exchange with Envoy.
 const maxKeptValidationBytes = 4 << 10
 
-// validate finds the parts that Envoy rejects, by bisection.
+// validate finds the parts (encoded rules) that Envoy rejects, and stores its error in each. Envoy rejects a route
+// table as a whole, so one invalid rule would block the updates of all others. validate therefore tries the parts in
+// a table that serves no traffic, and bisects them after a rejection.
 func (s *session) validate(ctx context.Context, parts []*routePart) error {
 	xds := s.stream
 	xds.offer(xds.routes, validationResource(parts))
@@ -415,8 +423,9 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 	return xds.settle(ctx)
 }
 
-// startTLSListeners goes first in a new Envoy. Its other listeners would take clients from the previous Envoy
-// while certificates load, during which it gets no updates.
+// startTLSListeners starts the TLS listeners of a new Envoy before its other ones, and waits until they listen. Envoy
+// gets no updates while its certificates load, so the other listeners must not yet take clients from the previous
+// Envoy.
 func (s *session) startTLSListeners(ctx context.Context) error {
 	var listeners []*resource
 	for _, l := range s.listeners {
@@ -498,6 +507,8 @@ func (s *session) collectProblems(c *layer7.Config) (problems []lb.Problem) {
 	return problems
 }
 
+// listenerProblem returns the problem to report on the LoadBalancer if Envoy has rejected the listener, one of its
+// route tables, or a cluster.
 func (s *session) listenerProblem(l *listener) (lb.Problem, bool) {
 	message, rejected := s.stream.listeners.rejected[l.resource.Name]
 	if rejected {

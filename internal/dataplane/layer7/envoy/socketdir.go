@@ -64,6 +64,8 @@ func listen(path string) (net.Listener, error) {
 	return replaceSocket(path)
 }
 
+// listenForGroup listens on a unix socket that belongs to group, so that Envoy can connect although it runs as
+// another user.
 func listenForGroup(path string, group int) (net.Listener, error) {
 	// The sticky bit keeps Envoy from replacing the socket with a link while its mode changes. The bit
 	// cannot stay, because Envoy must be able to remove an admin socket that another user has left.
@@ -85,6 +87,8 @@ func listenForGroup(path string, group int) (net.Listener, error) {
 	return socket, nil
 }
 
+// replaceSocket listens on a unix socket that only its owner and group can use, in place of any that an earlier
+// process left.
 func replaceSocket(path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

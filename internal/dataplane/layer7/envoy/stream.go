@@ -70,6 +70,7 @@ type collection struct {
 	rejected map[string]string
 }
 
+// newStream wraps the xDS stream of a newly connected Envoy, and starts to receive its requests.
 func newStream(grpc discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) *stream {
 	s := &stream{
 		grpc:       grpc,
@@ -249,6 +250,7 @@ func (s *stream) ensureFirstResponse(c *collection) {
 	}
 }
 
+// send sends one xDS response, and records its nonce, so that settle waits for Envoy to accept or reject it.
 func (s *stream) send(c *collection, resources []*resource, removed []string) {
 	s.nonce++
 	nonce := strconv.Itoa(s.nonce)

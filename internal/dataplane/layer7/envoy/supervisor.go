@@ -82,7 +82,8 @@ func (s Supervisor) WaitUntilReady(ctx context.Context) error {
 	}
 }
 
-// Run returns nil once Envoy has drained after the end of ctx. If it fails, Envoy must be started again.
+// Run starts Envoy and supervises it. When ctx ends, it drains Envoy and returns nil. It returns an error if Envoy
+// exits or hangs, or if the proxy rejects it as a replacement. Envoy must then be started again.
 func (s Supervisor) Run(ctx context.Context) error {
 	a, err := s.admin()
 	if err != nil {
@@ -138,8 +139,9 @@ func (s Supervisor) Run(ctx context.Context) error {
 	return fmt.Errorf("the Envoy process ended: %s", envoy.ProcessState)
 }
 
-// serveHealth lets the kubelet detect a frozen container. An exec probe could not start there, which the
-// kubelet does not count as a failure.
+// serveHealth serves an HTTP liveness probe, with which the kubelet detects a frozen container. An exec probe could
+// not start there, which the kubelet does not count as a failure. SO_REUSEPORT lets an old and a new supervisor share
+// the port.
 func serveHealth(ctx context.Context, address string) (*http.Server, error) {
 	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
 		var optionErr error
@@ -158,6 +160,8 @@ func serveHealth(ctx context.Context, address string) (*http.Server, error) {
 
 func (s Supervisor) memoryLimit() int64 { return cmp.Or(s.MemoryLimit, defaultMemoryLimit) }
 
+// command returns the command that runs Envoy with its own admin socket, ID, memory limit and number of workers.
+// Envoy gets SIGTERM when ctx ends, and is killed if the supervisor dies.
 func (s Supervisor) command(ctx context.Context, socket string) *exec.Cmd {
 	overrides := fmt.Sprintf("{admin: {address: {pipe: {path: %q}}}, node: {metadata: {%s: %q}}, %s}",
 		socket, idField, s.ID, memoryLimitField(strconv.FormatInt(s.memoryLimit(), 10)))
@@ -196,7 +200,8 @@ func isRejected(ctx context.Context, a *admin) bool {
 	return false
 }
 
-// drain returns when Envoy is no longer needed, or after the drain time.
+// drain marks Envoy as terminating, and waits until it can be stopped: when it is idle, when no other Envoy has
+// started to replace it within successorTime, or at the latest after s.DrainTime.
 func (s Supervisor) drain(ctx context.Context, a *admin) {
 	s.Logger.Info("draining Envoy", "timeout", s.DrainTime)
 	ctx, cancel := context.WithTimeout(ctx, s.DrainTime)
@@ -235,6 +240,8 @@ type drainState struct {
 	connections int
 }
 
+// markTerminating sets the runtime key that tells the proxy to hand this Envoy's listeners over to a successor. It
+// returns whether Envoy still accepts connections, and how many it has.
 func markTerminating(ctx context.Context, a *admin) (drainState, error) {
 	keys, err := a.runtime(ctx)
 	if err == nil && keys[terminatingKey] == "" {

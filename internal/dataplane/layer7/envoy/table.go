@@ -94,7 +94,8 @@ func responseRoute(name string, status uint32, conditions ...*routev3.HeaderMatc
 	}
 }
 
-// routes returns a VirtualHost message that answers every request for h.
+// routes returns an encoded VirtualHost message with all Envoy routes for h: the refusals of malformed requests, the
+// host's rules and guards, and a final status 404 unless a rule matches everything.
 func (l *listener) routes(h *lb.Host) (routes []byte) {
 	if slices.ContainsFunc(l.hosts[h].parts, func(p *routePart) bool { return p.needsShortPath }) {
 		routes = respondAs(primaryRouteName(h), http.StatusRequestURITooLong, append(hostConditions(h), hasLongPath())...)

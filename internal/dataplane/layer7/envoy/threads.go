@@ -34,7 +34,8 @@ type thread struct {
 	switches string
 }
 
-// watchThreads returns an error when the process hangs, or nil when ctx is done.
+// watchThreads samples Envoy's threads in /proc, so that the supervisor can kill an Envoy that is blocked or stuck in
+// a loop. It returns an error when that happens, or nil when ctx is done.
 func watchThreads(ctx context.Context, pid int) error {
 	var detector stallDetector
 	var spin spinDetector
@@ -51,7 +52,8 @@ func watchThreads(ctx context.Context, pid int) error {
 	return nil
 }
 
-// readEventLoops returns the main thread and the workers by ID.
+// readEventLoops returns the scheduling state of Envoy's main thread and worker threads, by thread ID. watchThreads
+// compares successive results to detect a hang.
 func readEventLoops(pid int) map[string]thread {
 	threads := map[string]thread{}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // The pattern is valid.
@@ -107,7 +109,8 @@ type stallDetector struct {
 	stalled map[string]int
 }
 
-// isHung takes one sample for each interval.
+// isHung takes the next periodic sample of Envoy's threads. A thread has stalled if it has slept without waking since
+// the previous sample. Envoy hangs if all threads stall for allStalledIntervals, or one for oneStalledIntervals.
 func (d *stallDetector) isHung(threads map[string]thread) bool {
 	stalled := map[string]int{}
 	all, one := len(threads) > 0, false

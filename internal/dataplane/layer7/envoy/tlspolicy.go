@@ -16,7 +16,8 @@ var tlsVersions = map[uint16]tlsv3.TlsParameters_TlsProtocol{
 	tls.VersionTLS13: tlsv3.TlsParameters_TLSv1_3,
 }
 
-// tlsParameters returns nil for Envoy's defaults.
+// tlsParameters converts a host's TLS versions, cipher suites and curves to Envoy's format. It returns nil for an
+// empty policy, which selects Envoy's defaults.
 func tlsParameters(policy lb.TLSPolicy) *tlsv3.TlsParameters {
 	if policy.IsZero() {
 		return nil

@@ -241,7 +241,10 @@ func stepsOf(l *layer7.Listener, h *lb.Host) (steps []lb.Step) {
 	return steps
 }
 
-// applyTrustedProxies completes the settings that all tables of a listener share.
+// applyTrustedProxies adapts the route table of a listener behind trusted proxies, such as a CDN, that name the
+// client in a header. The table then refuses requests whose X-Forwarded-For Envoy cannot parse, besides those from
+// outside the listener's source ranges. It also overwrites a custom client header with the address that Envoy has
+// determined.
 func applyTrustedProxies(table *routev3.RouteConfiguration, l *layer7.Listener) {
 	if !l.TrustedProxies.BelievesHeaders() {
 		return

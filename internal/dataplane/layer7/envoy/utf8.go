@@ -26,7 +26,8 @@ func receiveRepaired(stream grpc.ServerStream, message proto.Message) error {
 	return proto.Unmarshal(encoded, message)
 }
 
-// repairStrings overwrites the invalid bytes in the strings of an encoded message.
+// repairStrings overwrites invalid UTF-8 in the string fields of an encoded protobuf message, in place. Envoy copies
+// bytes from requests into such fields, and Go would refuse to decode the whole message.
 func repairStrings(encoded []byte, message protoreflect.MessageDescriptor) {
 	for {
 		number, wireType, size := protowire.ConsumeField(encoded)

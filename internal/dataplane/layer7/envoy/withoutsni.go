@@ -43,7 +43,8 @@ func (c *filterChain) isSelfSigned() bool {
 	return c != nil && slices.Equal(c.certificates, []lb.CertificateID{generatedCertificate()})
 }
 
-// addGeneratedCertificate must follow buildSecrets.
+// addGeneratedCertificate adds a self-signed certificate to s.certificates if a host needs one for clients that send
+// no server name (SNI). It must follow buildSecrets, which replaces that map.
 func (s *session) addGeneratedCertificate(c *layer7.Config) error {
 	needed := slices.ContainsFunc(c.Listeners, func(l *layer7.Listener) bool {
 		return slices.ContainsFunc(l.Hosts, func(h *lb.Host) bool { return servesClientsWithoutSNI(l, h) })

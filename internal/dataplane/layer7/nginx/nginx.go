@@ -1,5 +1,7 @@
 // Package nginx is the HTTP data plane that runs nginx as a child process. Every change, including one
 // of endpoints, rewrites the configuration file and reloads nginx.
+//
+// Start reading at Server.Apply. render.go writes the configuration, and process.go starts and reloads nginx.
 package nginx
 
 import (

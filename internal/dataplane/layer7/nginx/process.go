@@ -31,6 +31,8 @@ type process struct {
 	served bool
 }
 
+// start starts the nginx master process with the configuration f. nginx ends with the proxy. If it exits earlier,
+// Changed is signaled, so that the next Apply starts it again.
 func (s *Server) start(f *file) error {
 	// A killed nginx leaves its socket behind.
 	os.Remove(s.path(f.socket()))

@@ -164,6 +164,8 @@ func (r *renderer) reject(rule *lb.Rule, h *lb.Host, cause string) {
 	}
 }
 
+// listener writes a server block for each host of a port. With TLS, it also writes a map from the server name (SNI)
+// to the host, so that a request for another host than the connection's gets status 421.
 func (r *renderer) listener(l *layer7.Listener) {
 	r.addresses[l.Bind] = true
 	hosts := r.servableHosts(l)
@@ -249,7 +251,8 @@ func (r *renderer) certificate(c *layer7.Certificate) {
 	r.line("ssl_certificate %s;\nssl_certificate_key %[1]s;", name)
 }
 
-// allowOnly does not use "allow" and "deny", because nginx evaluates those after redirects.
+// allowOnly writes the directives that answer clients outside sources with status 403. An empty list allows all. It
+// does not use "allow" and "deny", because nginx evaluates those after redirects.
 func (r *renderer) allowOnly(sources []netip.Prefix) {
 	if len(sources) == 0 {
 		return
@@ -263,7 +266,8 @@ func (r *renderer) allowOnly(sources []netip.Prefix) {
 	r.line("if ($%s = 0) { return 403; }", name)
 }
 
-// rules writes regular expressions, which are the only locations that nginx tries in order.
+// rules writes a location for each rule and guard of a host. All are regular expressions, which are the only
+// locations that nginx tries in order.
 func (r *renderer) rules(h *lb.Host) {
 	steps := h.Steps(lb.DecodedPaths)
 	if len(steps) > len(h.Rules) {
@@ -317,6 +321,7 @@ func pathPattern(rule *lb.Rule) string {
 	return "^" + quote(path) + `(?:/|\z)`
 }
 
+// forward writes the directives of a location that proxies to b, with the rule's limits and timeouts.
 func (r *renderer) forward(rule *lb.Rule, b *layer7.Backend) {
 	name := "backend_" + hash(fmt.Appendf(nil, "%q %q", rule.Backend.Tenant, rule.Backend.Pool))
 	if r.definitions[name] == "" {

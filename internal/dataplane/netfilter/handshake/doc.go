@@ -9,4 +9,7 @@
 //
 // A client that the proxy refuses on purpose never reaches the Sampler. A retransmitted SYN can get another
 // chance to be sampled, so the results of a busy port can overstate its share of failures.
+//
+// A proxy can pass its health checks while a firewall or a wrong route drops its clients' traffic, and these results
+// reveal that. Start reading at Family.Sample and Sampler.Read.
 package handshake

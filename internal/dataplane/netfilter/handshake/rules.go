@@ -37,6 +37,8 @@ type Family struct {
 	flagged *nft.Set
 }
 
+// newFamily describes the sets in which the rules record the sampled handshakes of one IP family. nodes is nil unless
+// the table forwards directly.
 func newFamily(ip nft.IP, nodes *nft.Set) *Family {
 	endpoint, endpointLen := nft.Concat(ip.AddressType, nft.TypePort), ip.AddressLen+4
 	ports := func(name string) *nft.Set {

@@ -56,7 +56,8 @@ func (s *Sampler) Sets() (sets []*nft.Set) {
 	return sets
 }
 
-// Read is like dataplane.HandshakeCounter.Handshakes. A table that does not exist has no samples.
+// Read returns the running totals of completed and failed handshakes for each port that recently had clients. A table
+// that does not exist has no samples.
 func (s *Sampler) Read(c *nl.Conn) (map[lb.Socket]dataplane.Outcomes, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,7 +69,8 @@ func (s *Sampler) Read(c *nl.Conn) (map[lb.Socket]dataplane.Outcomes, error) {
 	return s.tally.outcomes(), nil
 }
 
-// count classifies the samples that have reached their deadline. The next call finds those that a dump skips.
+// count adds the sampled handshakes that have had enough time to complete to the totals, each once. The next call
+// finds those that a dump skips.
 func (s *Sampler) count(c *nl.Conn, f *Family) error {
 	var due []sample
 	err := s.table.Elements(c, f.samples, func(e nft.Element) {
@@ -139,6 +141,8 @@ func (s *Sampler) targetAddress(c *nl.Conn, f *Family, key []byte) (address neti
 	return address
 }
 
+// resultFromRules returns how a directly forwarded handshake ended. It has no conntrack entry, so the rules keep
+// track: the client's ACK removes it from the set pending, and the client's reset adds it to flagged.
 func (s *Sampler) resultFromRules(c *nl.Conn, f *Family, of flow) (result, error) {
 	isPending, err := s.contains(c, f.pending, of)
 	if err != nil || !isPending {
@@ -152,6 +156,8 @@ func (s *Sampler) resultFromRules(c *nl.Conn, f *Family, of flow) (result, error
 	return failed, err
 }
 
+// resultFromConntrack returns how a handshake ended, according to its conntrack entry. One that conntrack considers
+// complete has still failed if the client's ACK never reached the target (see DetectLostACK).
 func (s *Sampler) resultFromConntrack(c *nl.Conn, f *Family, of flow) (result, error) {
 	entry, err := c.TCPEntry(of.client, of.port)
 	switch {

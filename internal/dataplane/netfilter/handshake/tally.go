@@ -49,6 +49,8 @@ func newTally() tally { return tally{ports: map[netip.AddrPort]total{}, counted:
 
 func (t tally) has(f flow) bool { return !t.counted[f].IsZero() }
 
+// add counts the result of a sampled handshake toward its port, and remembers the sample so that it is not counted
+// again. The client and target of a failure are kept as an example. Aborted handshakes count as neither result.
 func (t tally) add(s sample, r result) {
 	// The margin allows for rounding. It ends before the flow's next sample can be due.
 	t.counted[s.flow] = s.expiry.Add(deadline / 2)

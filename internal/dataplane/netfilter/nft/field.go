@@ -173,6 +173,8 @@ func InterfaceToSourceWithMark() Field {
 // Key concatenates fields, each padded to a multiple of 4 bytes.
 func Key(fields ...Field) Field { return concatenate(fields, registerAt) }
 
+// concatenate loads fields into consecutive registers, so that they form one key. numbering converts a byte offset to
+// the number of a register.
 func concatenate(fields []Field, numbering func(offset uint32) uint32) Field {
 	var length uint32
 	for _, f := range fields {

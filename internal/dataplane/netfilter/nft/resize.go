@@ -17,8 +17,9 @@ func (t Table) AllElements(c *nl.Conn, s *Set, visit func(Element)) error {
 // elementDump reads a set once.
 type elementDump func(visit func(Element)) error
 
-// visitOnce detects a resize by its duplicates. A dump resumes at a position, so if the order changes,
-// it repeats an element for each one that it skips.
+// visitOnce runs a dump of a set, and skips repeated elements. If the kernel resizes the set during the dump, the
+// order changes, and the dump repeats an element for each one that it misses. Duplicates therefore cause
+// nl.ErrInterrupted, except in a set with timeouts.
 func visitOnce(s *Set, dump elementDump, visit func(Element)) error {
 	seen := map[string]bool{}
 	repeated := false

@@ -227,6 +227,7 @@ func (t Table) writeElements(b *nl.Batch, kind, flags uint16, s *Set, elements [
 	return positions
 }
 
+// encode appends e to a netlink list of set elements.
 func (e *Element) encode(a *nl.Attrs) {
 	element := a.Begin(unix.NFTA_LIST_ELEM)
 	appendValue(a, unix.NFTA_SET_ELEM_KEY, e.Key)
@@ -319,6 +320,7 @@ func visitElements(a nl.Attrs, visit func(Element)) {
 	}
 }
 
+// decodeElement parses a set element from the kernel. The slices of the result point into a.
 func decodeElement(a nl.Attrs) (e Element) {
 	for kind, value := range a.All() {
 		switch kind {

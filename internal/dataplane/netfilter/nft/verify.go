@@ -88,6 +88,8 @@ func (v *Verifier) verify(expected func() map[*Set][]Element) error {
 	return nil
 }
 
+// verifyRules returns ErrModified if the table's flags, hooks or rules have changed. Its first successful call
+// records the kernel's encoding of the chains, with which later calls compare.
 func (v *Verifier) verifyRules() error {
 	table, err := v.conn.get(unix.NFT_MSG_GETTABLE, v.table.Family, v.table.attrs())
 	if err != nil {
@@ -136,6 +138,8 @@ func (v *Verifier) readChain(c Chain) ([]byte, error) {
 	return encoding, err
 }
 
+// verifyElements returns ErrModified unless each set has exactly the expected elements. Reading large sets is slow,
+// so it makes the next calls of Verify skip them.
 func (v *Verifier) verifyElements(expected map[*Set][]Element) error {
 	count := 0
 	for _, s := range v.sets {

@@ -83,7 +83,8 @@ func (c *Conn) Commit(b *Batch) error {
 // Check is like Commit, but changes nothing. The kernel validates and discards a batch that has no end.
 func (c *Conn) Check(b *Batch) error { return c.sendBatch(b, len(b.starts)-1) }
 
-// sendBatch waits for the acknowledgment of the message that starts at b.starts[lastRequest].
+// sendBatch sends b and waits for the acknowledgment of the message that starts at b.starts[lastRequest]. It returns
+// a *BatchError for the first message that the kernel rejected.
 func (c *Conn) sendBatch(b *Batch, lastRequest int) error {
 	if len(b.buf) == 0 {
 		return nil
@@ -146,6 +147,8 @@ func (c *Conn) discardPending() {
 	}
 }
 
+// newBatchError adds the kernel's explanation and the offset of the rejected attribute to an errno, if reply m has
+// them. Callers use the offset to find the set element that caused the error.
 func newBatchError(message int, errno unix.Errno, m message) *BatchError {
 	r := &BatchError{Message: message, Offset: -1, Errno: errno}
 	const capped = 4 + nlmsgHeaderLen

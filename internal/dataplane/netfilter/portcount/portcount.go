@@ -148,7 +148,8 @@ func (s Sets) readPort(table nft.Table, c *nl.Conn, key []byte, p *Port) error {
 	return nil
 }
 
-// isConsistent reports whether all elements of a port were read, and belong to the same Series.
+// isConsistent reports whether all elements of a port were read, and belong to the same Series. That can be false if
+// a transaction replaced the port's counters between the reads of two sets.
 func (s Sets) isConsistent(p *Port) bool {
 	for _, c := range p[Received:len(s)] {
 		if c.Comment != p.epoch() {

@@ -4,6 +4,8 @@
 //
 // It reconciles a whole namespace at a time, because Routes can share a hostname and Contour rejects
 // all HTTPProxies that have the same one.
+//
+// Start reading at [Backend.Reconcile]. plan.go computes the desired objects, and objects.go writes them.
 package contour
 
 import (
@@ -50,10 +52,11 @@ type Backend struct {
 	// changed is called when the result of a Route has changed.
 	changed func(namespace, name string)
 
-	// watching is true once the optional kinds are watched. It and secrets belong to the only worker.
+	// watching is true once watchOptionalKinds has started its watches. It and secrets need no lock,
+	// because the controller has only one worker.
 	watching bool
-	// secrets holds what was done for each RouteCertificate, by namespace and name. The manager cannot
-	// read Secrets.
+	// secrets records which RouteCertificates were copied to Secrets, by namespace and name. The manager
+	// must remember this because it has no permission to read Secrets.
 	secrets map[string]map[string]secretState
 
 	mu sync.Mutex
@@ -115,7 +118,8 @@ func (b *Backend) SetupRoutes(m *setup.Manager, changed func(namespace, name str
 	return err
 }
 
-// watchOptionalKinds starts watching the kinds that need Contour's CRDs and config/rbac/contour.
+// watchOptionalKinds starts watching HTTPProxies and RouteCertificates. That needs Contour's CRDs and the
+// permissions in config/rbac/contour, which a hub may lack, so the watches do not start in SetupRoutes.
 func (b *Backend) watchOptionalKinds(ctx context.Context) error {
 	if b.watching {
 		return nil
@@ -265,7 +269,8 @@ func (b *Backend) track(namespace string) {
 	}
 }
 
-// publish stores the results of a namespace, and reports those that have changed.
+// publish stores the results of a namespace for RouteStatus, and calls b.changed for each Route whose
+// result has changed. If there are no results, it stops tracking the namespace.
 func (b *Backend) publish(namespace string, results map[string]*result) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -8,15 +8,17 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// conditionalRoute is a route of an HTTPProxy whose condition can still change.
+// conditionalRoute is a route of an HTTPProxy. Its condition is kept separate, so that keepOrder can
+// rewrite it.
 type conditionalRoute struct {
 	condition
 	action fields
 }
 
+// guardRoute converts a guard to a route that refuses the matching requests.
 func guardRoute(guard lb.Step) conditionalRoute {
 	return conditionalRoute{
-		// Contour requires a slash at the start. This one matches nothing.
+		// Contour requires the expression to start with a slash. "/{0}" does, but matches the empty string.
 		condition: condition{"regex", "/{0}(?:" + guard.Path + ")"},
 		action: fields{
 			"directResponsePolicy": fields{"statusCode": int64(guard.Guard.Status())},
@@ -25,9 +27,12 @@ func guardRoute(guard lb.Step) conditionalRoute {
 	}
 }
 
-// keepOrder modifies the conditions so that Contour keeps guards in their place among the prefixes. It
-// tries all expressions before any prefix, and the longest expression first. The prefixes before the last
-// guard therefore become expressions, and each expression is padded to be longer than the next.
+// keepOrder rewrites the conditions so that Contour evaluates guards at their position in routes. Contour
+// ignores the order of the list: it tries all regular expressions before any prefix, and the longest
+// expression first. Guards are expressions, so they would overtake the prefix rules before them.
+//
+// keepOrder therefore converts the prefixes before the last guard to expressions. It also pads each
+// expression to be longer than the next, with a group such as "(?:xxx){0}" that matches the empty string.
 func keepOrder(routes []conditionalRoute) {
 	nextLength := 0
 	for i := range slices.Backward(routes) {
@@ -45,8 +50,9 @@ func keepOrder(routes []conditionalRoute) {
 	}
 }
 
-// proxyHeadersPolicy applies lb.ProxyHeaders as far as an HTTPProxy can. Contour rejects the aliases,
-// because they have underscores. The public port is unknown, so that header is removed.
+// proxyHeadersPolicy returns the requestHeadersPolicy that sets or removes the headers in lb.ProxyHeaders,
+// so that clients cannot forge them. It cannot remove their header aliases, because Contour rejects names
+// with underscores. The public port is unknown, so the header for it is removed.
 func proxyHeadersPolicy() fields {
 	formats := map[lb.HeaderValue]string{
 		lb.ValueClientAddress: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",

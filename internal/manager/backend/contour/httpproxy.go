@@ -79,8 +79,9 @@ func (c condition) coveredBy(other condition) bool {
 	return c == other || other.kind == "prefix" && strings.HasPrefix(c.path, other.path)
 }
 
-// conditions returns the alternatives that match a rule's path. Contour's prefixes match characters,
-// not path elements.
+// conditions returns the alternative conditions that together match a rule's path. Contour compares
+// prefixes by character, so its prefix /foo would also match /foobar. A rule with the prefix /foo therefore
+// becomes the exact path /foo and the prefix /foo/.
 func conditions(r *lb.Rule) []condition {
 	switch {
 	case strings.Contains(r.Path, "//"): // It matches no normalized path, but Contour would shorten it.
@@ -121,6 +122,8 @@ func action(r *lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) f
 	return route
 }
 
+// services returns the value of an HTTPProxy's services field for a backend, with the protocol that it
+// speaks.
 func services(pool lb.PoolID, b lb.Backend) []any {
 	service := fields{"name": serviceName(pool), "port": servicePort}
 	switch {

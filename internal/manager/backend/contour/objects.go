@@ -72,7 +72,8 @@ func (r *result) merge(status backend.RouteStatus) {
 // ensureObject writes desired unless existing matches it, and returns the stored object. existing is
 // nil if there is no such object.
 func (b *Backend) ensureObject(ctx context.Context, desired, existing *unstructured.Unstructured) (*unstructured.Unstructured, error) {
-	// The comparison ignores additional fields, such as defaults. The hash reveals removed ones.
+	// DeepDerivative ignores fields that only the existing object has, such as defaults. It would thus miss
+	// a field that was removed from desired, but the hash annotation changes in that case.
 	text, err := json.Marshal(desired.Object)
 	if err != nil {
 		return nil, err

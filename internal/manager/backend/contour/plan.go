@@ -27,7 +27,8 @@ import (
 const (
 	// servicePort is the port of every backend's Service. The EndpointSlice has the targets' port.
 	servicePort int64 = 80
-	// nodesPerBackend keeps a change of one node from rewriting the EndpointSlices of all backends.
+	// nodesPerBackend is the number of Nodes in the EndpointSlice of a node port backend. With a subset, a
+	// change of one Node does not rewrite the EndpointSlices of all backends.
 	nodesPerBackend = 6
 	// maxEndpoints is the API server's limit for one EndpointSlice.
 	maxEndpoints = 1000
@@ -56,7 +57,7 @@ type inputs struct {
 	namespace string
 	// tenant is nil if the namespace has no Tenant.
 	tenant *v1alpha1.Tenant
-	// delegations is correct only for the hostnames of routes.
+	// delegations says which Tenant may use which hostname. It covers only the hostnames in routes.
 	delegations tenancy.Delegations
 	// classes holds the classes that use Contour.
 	classes map[string]*v1alpha1.LoadBalancerClass
@@ -84,6 +85,8 @@ type plan struct {
 	endpoints map[string]translate.Endpoints
 }
 
+// newPlan computes the desired objects of a namespace. The results hold only the problems that are known
+// before the objects are written.
 func newPlan(in *inputs) *plan {
 	p := &plan{
 		inputs:    in,
@@ -160,6 +163,8 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	}
 }
 
+// reportMissingCertificates adds a warning to the result of each Route that needs a certificate for a host
+// that has none.
 func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
 	unknown := func(lb.CertificateID) *x509.Certificate { return nil } // The manager cannot read Secrets.
 	for _, r := range routes {
@@ -170,8 +175,9 @@ func (p *plan) reportMissingCertificates(routes []*lb.Route, hosts []*lb.Host) {
 	}
 }
 
-// mergeHosts returns hosts with the rules of the HTTP port, and the TLS settings of the HTTPS port,
-// because one HTTPProxy describes both.
+// mergeHosts merges the Routes by hostname. lb.MergeHosts handles one port at a time, but an HTTPProxy
+// describes both HTTP and HTTPS. Each host therefore gets the rules of the HTTP port and the TLS settings
+// of the HTTPS port.
 func (p *plan) mergeHosts(routes []*lb.Route) []*lb.Host {
 	tenant := lb.TenantID(p.namespace)
 	var attached []lb.Attachment
@@ -192,8 +198,8 @@ func (p *plan) mergeHosts(routes []*lb.Route) []*lb.Host {
 func (p *plan) restrict(model *lb.Route) *lb.Route {
 	status := p.results[model.Name]
 
-	// Only a second HTTPProxy could exclude a reserved name from a wildcard, and it would conflict with
-	// the other tenant's.
+	// Drop a wildcard that covers another tenant's hostname. Only a second HTTPProxy could exclude that
+	// name from the wildcard, and it would conflict with the other tenant's HTTPProxy.
 	var hosts []lb.VirtualHost
 	for _, h := range model.Hosts {
 		if coversAny(h.Name, model.Reserved) {

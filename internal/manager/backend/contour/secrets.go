@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// secretState records what was done for a RouteCertificate.
+// secretState records which version of a RouteCertificate was copied to its Secret.
 type secretState struct {
 	// resourceVersion is the last version of the RouteCertificate that was written or found invalid.
 	resourceVersion string

@@ -1,6 +1,6 @@
-// Package external is the backend for classes with spec.hooksOnly. Another system runs the load
-// balancer, and Fairlead only delays a Machine's deletion until that system annotates it as
-// drained.
+// Package external is the backend for classes with spec.hooksOnly. Another system runs the load balancer,
+// and Fairlead only delays a Machine's deletion until that system annotates it as drained. Start reading at
+// [Backend.Targets], whose observer reads those annotations.
 package external
 
 import (

@@ -25,7 +25,8 @@ func (k *Backend) heldAddress(ref ipam.Ref) (ipam.Entry, bool) {
 	return ipam.Entry{}, false
 }
 
-// recordUser notes on the LoadBalancer's Address, if it has one, that a provider object uses it.
+// recordUser records on the LoadBalancer's Address, if it has one, which provider object uses it.
+// releaseAddress later waits until that object is gone.
 func (k *Backend) recordUser(ctx context.Context, req *backend.Request, user reference) error {
 	held, holds := k.heldAddress(req.Ref())
 	if !holds {
@@ -68,7 +69,8 @@ func (k *Backend) releaseAddress(ctx context.Context, req *backend.Request) (pro
 		user.GetKind(), user.GetNamespace(), user.GetName()), nil
 }
 
-// addressRequest asks for one address that is not shared.
+// addressRequest builds the allocator request for a provider object, which takes exactly one address and
+// cannot share it. If the LoadBalancer's endpoint is an IP address, it requests that address.
 func (k *Backend) addressRequest(req *backend.Request) ipam.Request {
 	n := k.AllocationRequest(req)
 	n.External = true

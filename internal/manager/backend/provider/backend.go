@@ -138,6 +138,8 @@ func (k *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match 
 	return nil
 }
 
+// watchKind starts the informer for a provider kind, and adds a watch to each controller that called
+// WatchTargets.
 func (k *Backend) watchKind(ctx context.Context, kind schema.GroupVersionKind) error {
 	if err := k.StartInformer(ctx, kind); err != nil {
 		return err

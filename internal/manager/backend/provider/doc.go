@@ -17,4 +17,6 @@
 // Provider CRDs and RBAC permissions can be installed at any time, so a kind is watched from its
 // first use. Until it is readable, its LoadBalancers report the problem and are retried every 15
 // seconds. Objects are unstructured, because only the fields of the provider contract are known.
+//
+// Start reading at [Backend.Ensure], and at ensure in ensure.go, which does most of its work.
 package provider

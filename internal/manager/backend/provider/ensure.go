@@ -230,7 +230,8 @@ func (k *Backend) read(ctx context.Context, from client.Reader, kind schema.Grou
 // removes the annotation.
 func (k *Backend) recordReference(ctx context.Context, l *clusterv1.LoadBalancer, ref string) error {
 	old := l.DeepCopy()
-	if delete(l.Annotations, v1alpha1.AnnotationImplementedBy); ref != "" {
+	delete(l.Annotations, v1alpha1.AnnotationImplementedBy)
+	if ref != "" {
 		metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationImplementedBy, ref)
 	}
 	if err := k.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
@@ -260,6 +261,9 @@ func (k *Backend) ownershipConflict(l *clusterv1.LoadBalancer, ref reference, te
 	return nil
 }
 
+// create clones the provider object from the class's template, with the allocated address if there is one.
+// It returns a blocker if the object cannot be created now, for example because the template is missing or
+// the Tenant's quota is used up.
 func (k *Backend) create(ctx context.Context, l *clusterv1.LoadBalancer, req *backend.Request, ref reference, kind schema.GroupVersionKind, template *clusterv1.ObjectReference) (*unstructured.Unstructured, *blocker, error) {
 	if template == nil {
 		return nil, objectNotFound(l, ref), nil
@@ -335,6 +339,7 @@ func cloneTemplate(l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVe
 	if spec == nil {
 		spec = map[string]any{}
 	}
+	// These fields identify one external load balancer, so clones must not inherit them.
 	delete(spec, "id")
 	delete(spec, "endpoint")
 	delete(spec, "address")

@@ -146,6 +146,8 @@ func (k *Backend) pruneFailedWatches() {
 	})
 }
 
+// preferredVersion returns the API server's preferred version of a kind, or a blocker if its CRD is
+// missing.
 func (k *Backend) preferredVersion(ref schema.GroupKind) (schema.GroupVersionKind, *blocker, error) {
 	m, err := k.RESTMapper.RESTMapping(ref)
 	switch {

@@ -25,7 +25,9 @@ func (k *Backend) release(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	}
 	t, err := k.remove(ctx, l, ref)
 	switch {
-	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden: // If l records no provider object and RBAC denies access to the kind, the manager cannot have created one.
+	// If l records no provider object and RBAC denies access to the kind, the manager cannot have created
+	// one.
+	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden:
 		return "", err
 	}
 	return t.message, nil

@@ -85,6 +85,8 @@ func conditions(o *unstructured.Unstructured) map[string]metav1.Condition {
 
 var reasonPattern = regexp.MustCompile(`^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$`)
 
+// validReason returns the reason of a provider's condition, or a substitute if the API server would reject
+// it in the LoadBalancer's status.
 func validReason(c metav1.Condition) string {
 	switch {
 	case len(c.Reason) <= 256 && reasonPattern.MatchString(c.Reason):
@@ -102,6 +104,8 @@ func exists(o *unstructured.Unstructured) bool {
 	return err == nil && id != "" || conditions(o)[contract.ConditionExists].Status == metav1.ConditionTrue
 }
 
+// state derives a State from the conditions and the endpoint of provider object o. The endpoint becomes the
+// LoadBalancer's address only once the provider reports that the external load balancer exists.
 func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	name, all := ref.describe(o.GetNamespace()), conditions(o)
 	out := State{Endpoint: endpointOf(o.Object, "spec"), cause: all[contract.ConditionDegraded]}
@@ -145,8 +149,9 @@ func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	return out
 }
 
-// awaitSourceRanges makes s unready until the provider confirms the source ranges of l. Changing them
-// does not change the generation of o, so its conditions may describe the previous ones.
+// awaitSourceRanges marks s as not ready until the provider confirms that it has applied l's
+// spec.sourceRanges. Editing that field does not change the generation of the provider object o, so o's
+// Ready condition may still refer to the previous ranges.
 func (s *State) awaitSourceRanges(l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) {
 	if s.Reason != "" || !contract.AwaitsSourceRanges(o.GetAnnotations(), l.Spec.SourceRanges) {
 		return

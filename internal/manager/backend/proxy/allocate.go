@@ -79,8 +79,8 @@ func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, a
 	return nil
 }
 
-// AllocationRequest builds the allocator request for a LoadBalancer. The allocator does not see
-// LoadBalancers that use Services in the hub, so their number is subtracted from the Tenant's quota.
+// AllocationRequest builds the allocator request for a LoadBalancer. The allocator does not count the
+// LoadBalancers that use Services in the hub, so their number is subtracted from the Tenant's quota here.
 func (b *Backend) AllocationRequest(req *backend.Request) ipam.Request {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
 	n := ipam.Request{

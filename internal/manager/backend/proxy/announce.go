@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// announcements caches the subnets and the yielded addresses of each proxy pool.
+// announcements caches what is needed to compute which proxy announces an address. For each proxy pool, it
+// holds the subnets with their announcing proxies, and the addresses that proxies have yielded to their
+// peers.
 type announcements struct {
 	mu     sync.Mutex
 	byPool map[string][]proxystate.Subnet
@@ -22,7 +24,8 @@ func newAnnouncements() *announcements {
 	return &announcements{byPool: map[string][]proxystate.Subnet{}, yields: map[string]proxystate.Yields{}}
 }
 
-// syncAnnouncers enqueues the LoadBalancers of a pool if its announcing proxies changed.
+// syncAnnouncers updates the cache for a proxy pool, and enqueues the LoadBalancers whose
+// status.announcedBy may have changed as a result.
 func (b *Backend) syncAnnouncers(pool string) {
 	proxies := b.Tracker.Pool(pool)
 	subnets := proxystate.Subnets(proxies)
@@ -48,7 +51,10 @@ func (b *Backend) syncAnnouncers(pool string) {
 	}
 }
 
-// announcedBy returns the value of status.announcedBy.
+// announcedBy returns the comma-separated names of the proxies that answer ARP or NDP for the
+// LoadBalancer's addresses. It computes them from the proxies' reported subnets and yielded addresses. The
+// result is empty if the class does not use layer 2 announcement, or if a proxy reports that an address is
+// not announced or is a duplicate.
 func (b *Backend) announcedBy(f *evaluation) string {
 	if translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 || slices.ContainsFunc(f.programmed.Degraded, func(p proxystate.Problem) bool {
 		return p.Reason == clusterv1.ReasonNotAnnounced || p.Reason == clusterv1.ReasonDuplicateAddress

@@ -5,6 +5,11 @@
 // each waiting LoadBalancer, and reconciles it only if the result changed. The WaitingForProxies
 // status is delayed and rate-limited. A new LoadBalancer therefore normally takes two API writes,
 // one for its Address and one for its status, regardless of the number of proxies.
+//
+// Start reading at [Backend.Ensure], which allocates the addresses, checks the proxies' acknowledgements
+// and builds the status. hosts.go handles LoadBalancers that use ports on the proxy hosts' own addresses.
+// public.go handles addresses behind NAT or an external load balancer. foreign.go replaces a new address if
+// another host on the network turns out to use it.
 package proxy
 
 import (
@@ -90,9 +95,12 @@ func New(o Options) *Backend {
 
 func (b *Backend) enqueue(ref ipam.Ref) { b.Queue.Add(ref.Namespace, ref.Name) }
 
-// refreshStatus enqueues a LoadBalancer whose traffic does not depend on the reconcile.
+// refreshStatus enqueues a LoadBalancer at low priority. Use it if the reconcile only has to update the
+// status, so that it does not delay reconciles that affect traffic.
 func (b *Backend) refreshStatus(ref ipam.Ref) { b.Queue.AddLowPriority(ref.Namespace, ref.Name) }
 
+// proxiesChanged is called by the proxy tracker when the state of a proxy changes. It updates the backend's
+// caches, and enqueues only the LoadBalancers that the change affects.
 func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	if len(c.Pools) > 0 {
 		b.syncHosts()
@@ -180,7 +188,8 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return s, nil
 }
 
-// evaluate records in f whether the proxies have applied the LoadBalancer.
+// evaluate records in f whether the proxies have applied the LoadBalancer. If the LoadBalancer is not
+// Programmed yet, evaluate also adds it to b.pending, so that the proxies' progress triggers a reconcile.
 func (b *Backend) evaluate(f *evaluation) {
 	l, ref := f.LoadBalancer, f.Ref()
 	if f.Rejected() || len(f.allocation.Entries) == 0 {
@@ -201,7 +210,8 @@ func (b *Backend) evaluate(f *evaluation) {
 	f.splitUnpublishedProblems(q.need, proxies)
 }
 
-// skippedProxies warns of unreachable proxies that may serve an earlier version of a programmed LoadBalancer.
+// skippedProxies returns warnings for the Degraded condition of a Programmed LoadBalancer. Programmed does
+// not wait for unreachable proxies, but such a proxy may still be running and serve an earlier version.
 func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
 	version := proxytracker.Version{
 		Pool:     f.pool,
@@ -211,7 +221,9 @@ func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
 		HasWarning: proxytracker.HasWarning(f.LoadBalancer.Status.Conditions),
 	}
 	for _, e := range f.allocation.Entries {
-		if e.IsHostPort() || e.External != nil { // Clients can remember a host that the status omits.
+		// Clients can still reach the proxy without an announcement, for example at a host address that
+		// they have cached.
+		if e.IsHostPort() || e.External != nil {
 			version.Announce = ""
 		}
 	}

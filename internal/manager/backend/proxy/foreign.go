@@ -18,20 +18,23 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// newAddressPeriod is how long after its allocation an address can be replaced. A proxy knows only what its
-// own host has served, so an older address may have worked through hosts that are gone.
+// newAddressPeriod is how long after its allocation an address can be replaced. Only an address that has
+// never served traffic may be replaced. A proxy knows only what its own host has served, so an older
+// address may have served traffic through proxies that no longer exist.
 const newAddressPeriod = 15 * time.Minute
 
-// neighbors caches what the proxies report about the hosts on their subnets.
+// neighbors caches what the proxies report about the hosts on their subnets. An AddressPool can mistakenly
+// include the address of such a host.
 type neighbors struct {
 	mu sync.Mutex
-	// occupied is the result of proxystate.HostsAndGateways.
+	// occupied lists the addresses of the proxy hosts and their gateways, which must not be allocated.
 	occupied []netip.Addr
-	// foreign holds the result of proxystate.ForeignAddresses for each proxy pool. The sets are immutable.
+	// foreign holds the foreign addresses of each proxy pool. An address is foreign if it is allocated, but
+	// no proxy has served it because another host on the network answers for it. The sets are immutable.
 	foreign map[string]sets.Set[netip.Addr]
 }
 
-// syncOccupied passes the addresses of the proxies and their gateways to the allocator.
+// syncOccupied tells the allocator not to allocate the addresses of the proxy hosts and their gateways.
 func (b *Backend) syncOccupied() {
 	b.neighbors.mu.Lock()
 	defer b.neighbors.mu.Unlock()
@@ -42,7 +45,8 @@ func (b *Backend) syncOccupied() {
 	}
 }
 
-// syncForeign enqueues the LoadBalancers whose addresses have become foreign, or no longer are.
+// syncForeign updates the foreign addresses of a proxy pool. It enqueues the LoadBalancers whose addresses
+// entered or left that set, so that their reconcile can decide on a replacement.
 func (b *Backend) syncForeign(pool string) {
 	b.neighbors.mu.Lock()
 	defer b.neighbors.mu.Unlock()
@@ -56,8 +60,10 @@ func (b *Backend) syncForeign(pool string) {
 	b.neighbors.foreign[pool] = foreign
 }
 
-// replaceableAddresses returns the addresses of a request that the allocator may exchange for others.
-// Another host answers for each, it was allocated recently, and nothing but a status refers to it.
+// replaceableAddresses returns the addresses of a LoadBalancer that the allocator should try to replace
+// because another host on the network already uses them. A replacement would break clients that know the
+// address. An address therefore qualifies only within newAddressPeriod of its allocation, and only if all
+// of its holders can move.
 func (b *Backend) replaceableAddresses(ctx context.Context, n ipam.Request) (addresses []netip.Addr) {
 	b.neighbors.mu.Lock()
 	foreign := b.neighbors.foreign[n.ProxyPool]
@@ -74,12 +80,13 @@ func (b *Backend) replaceableAddresses(ctx context.Context, n ipam.Request) (add
 	return addresses
 }
 
-// remainsNewFor returns the rest of an allocation's newAddressPeriod.
+// remainsNewFor returns how much of newAddressPeriod is left for e. It is negative once the period is over.
 func (b *Backend) remainsNewFor(e ipam.Entry) time.Duration {
 	return e.Created.Add(newAddressPeriod).Sub(b.Now()) //wallclock: only limits what the proxies' reports allow
 }
 
-// holdersCanMove reports whether all LoadBalancers on an address can get another one, and so keep sharing.
+// holdersCanMove reports whether every LoadBalancer that shares e can move to another address. If only some
+// of them moved, they would stop sharing an address. A holder that cannot be read counts as unable to move.
 func (b *Backend) holdersCanMove(ctx context.Context, e ipam.Entry) bool {
 	for _, h := range e.Holders {
 		l := &clusterv1.LoadBalancer{}
@@ -92,17 +99,21 @@ func (b *Backend) holdersCanMove(ctx context.Context, e ipam.Entry) bool {
 	return true
 }
 
-// canMove reports whether nothing but the status of l refers to its address.
+// canMove reports whether l can give up an address without breaking anything that refers to it. The
+// LoadBalancer of a Service, Ingress or Gateway can, unless its spec names the address. Any other
+// LoadBalancer can only while it waits to become the endpoint of a Cluster.
 func canMove(l *clusterv1.LoadBalancer, address netip.Addr) bool {
 	switch v1alpha1.OriginOf(l).Kind {
 	case v1alpha1.OriginService, v1alpha1.OriginIngresses, v1alpha1.OriginGateway:
 		named := parseAddresses(slices.Concat(l.Spec.Addresses, l.Spec.PublishedAddresses))
 		return !slices.Contains(named, address)
 	}
-	return translate.AwaitsPublication(l) // Otherwise, the address may be a control plane endpoint.
+	return translate.AwaitsPublication(l)
 }
 
-// reportReplacement adds a warning to s while a replacement address is new. Agents turn it into an event.
+// reportReplacement tells the user that a foreign address was replaced. It sets s.Degraded, unless that is
+// already set, until newAddressPeriod has passed for the new address. Agents turn the warning into an
+// event.
 func (b *Backend) reportReplacement(f *evaluation, s *backend.Status) {
 	for _, e := range f.allocation.Entries {
 		h, _ := e.Holder(f.Ref())

@@ -14,21 +14,24 @@ import (
 )
 
 const (
-	// probeRecheckInterval is how often an undecided probe is evaluated. The tracker does not signal
-	// that a proxy's unchanged report has become current.
+	// probeRecheckInterval is how often a LoadBalancer is reconciled while the proxies probe whether direct
+	// forwarding works. Polling is needed because the tracker does not signal that a proxy's unchanged
+	// report has become current.
 	probeRecheckInterval = 2 * time.Second
 	// maxReportedProblems is the length at which a proxy cuts off the Degraded list of a ProxyReport.
 	maxReportedProblems = 500
 )
 
-// setDirect adds the proxies' answer about direct forwarding to the status of a programmed LoadBalancer.
+// setDirect records in s whether the proxies can forward a Programmed LoadBalancer directly. While they are
+// still probing, it requests another reconcile.
 func (f *evaluation) setDirect(s *backend.Status, pool []*proxystate.Proxy) {
 	s.Direct = f.directOutcome(f.receivers(pool))
 	if s.Direct == nil && s.RequeueAfter == 0 {
 		s.RequeueAfter = probeRecheckInterval
 	}
 
-	// The result of a probe does not degrade the LoadBalancer. A Direct one that uses NAT is degraded.
+	// The DirectForwarding condition shows the result of the probe, so keep it out of Degraded. The
+	// exception is a LoadBalancer whose spec.forwarding is Direct, but that cannot be forwarded directly.
 	s.Ignored = slices.DeleteFunc(slices.Clone(s.Ignored), func(p proxystate.Problem) bool {
 		return p.Reason == clusterv1.ReasonProbingDirectForwarding || p.Reason == clusterv1.ReasonDirectForwardingUnavailable ||
 			p.Reason == clusterv1.ReasonDirectForwardingBlocked
@@ -59,7 +62,8 @@ func (f *evaluation) directOutcome(proxies []*proxystate.Proxy) *backend.Outcome
 	l := f.LoadBalancer
 	reports := proxystate.EvaluateProgrammed(l.Namespace, l.Name, proxystate.Vector{}, proxies)
 	for _, p := range reports.Degraded {
-		if p.Reason == clusterv1.ReasonDirectForwardingBlocked { // No other reason may hide it from the agent.
+		// The agent must see this reason, so it takes precedence over those of other proxies.
+		if p.Reason == clusterv1.ReasonDirectForwardingBlocked {
 			return &backend.Outcome{Reason: p.Reason, Message: p.Message}
 		}
 	}
@@ -73,6 +77,7 @@ func (f *evaluation) directOutcome(proxies []*proxystate.Proxy) *backend.Outcome
 			decided = false
 		}
 	}
+	// Proxies report only failed and unfinished probes, so a truncated report does not prove success.
 	mayOmitProblem := func(p *proxystate.Proxy) bool {
 		report := p.Reports[l.Namespace]
 		return p.Live && report != nil && len(report.Degraded) >= maxReportedProblems
@@ -87,8 +92,9 @@ func (f *evaluation) directOutcome(proxies []*proxystate.Proxy) *backend.Outcome
 	return &backend.Outcome{OK: true, Reason: clusterv1.ReasonAsExpected, Message: "the targets can answer clients directly"}
 }
 
-// receivers returns the proxies that can get the LoadBalancer's traffic. With layer 2 announcement,
-// that excludes those on other subnets.
+// receivers returns the proxies that can get the LoadBalancer's traffic, and whose probe results therefore
+// count. With layer 2 announcement, that excludes proxies that report only other subnets. If no proxy is on
+// the subnet of one of the addresses, receivers returns the whole pool.
 func (f *evaluation) receivers(pool []*proxystate.Proxy) []*proxystate.Proxy {
 	if translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 {
 		return pool

@@ -77,9 +77,12 @@ func (b *Backend) syncHosts() {
 	}
 }
 
-// hostAddresses returns the proxy host addresses to list in the status of l. A host is added once
-// its proxy has applied l and serves as many ports as the others. It stays listed even if the proxy
-// becomes unreachable. awaited is true if another live proxy may still be added.
+// hostAddresses returns the proxy host addresses to list in the status of l. It applies to LoadBalancers
+// that hold host ports: ports on the proxy hosts' own addresses, instead of a dedicated address.
+//
+// A host is added once its proxy has applied l and serves enough of its ports (see newHostCoverage). It
+// stays listed even if the proxy becomes unreachable, but not if the proxy is out of service. awaited is
+// true if another live proxy may still be added.
 func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need proxystate.Vector, proxies []*proxystate.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	coverage := map[ipam.Family]*hostCoverage{}
 	for _, e := range held {
@@ -143,7 +146,9 @@ func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.F
 		case known:
 			w.ports[p.Name] = served
 		case p.Live && publishesAny(l, p.Addresses):
-			assumeComplete = true // The proxy has no current report, but its host is listed in the LoadBalancer's status, so assume that it serves all ports.
+			// The proxy has no current report, but its host is listed in the LoadBalancer's status, so
+			// assume that it serves all ports.
+			assumeComplete = true
 		default:
 			continue
 		}

@@ -17,12 +17,15 @@ import (
 // maxAddresses is the maximum length of a LoadBalancer's status.addresses.
 const maxAddresses = 8
 
-// isTranslated reports whether clients connect to another address than that of e.
+// isTranslated reports whether e is behind NAT or an external load balancer. Clients then connect to a
+// public address, and e.Address is only the internal one.
 func (f *evaluation) isTranslated(e ipam.Entry) bool {
 	return e.External != nil || len(e.Public) > 0 || f.nat[e.Pool].Translates(e.Address)
 }
 
-// addressesOf returns the addresses at which clients reach e, except those of proxy hosts.
+// addressesOf returns the addresses at which clients reach e: its public addresses if it is translated, and
+// otherwise e.Address. It returns nil if e has no public address yet. It also returns nil for a host port,
+// whose addresses come from publicHosts.
 func (f *evaluation) addressesOf(e ipam.Entry) (out []clusterv1.LoadBalancerAddress) {
 	if e.IsHostPort() {
 		return nil
@@ -34,7 +37,9 @@ func (f *evaluation) addressesOf(e ipam.Entry) (out []clusterv1.LoadBalancerAddr
 		return []clusterv1.LoadBalancerAddress{statusAddress(public, e.Pool)}
 	}
 	if e.External != nil && len(e.External.Ports)+len(e.Public) == 0 {
-		return f.shownFrom(e) // The Address was just created or rebuilt. A gap would remove DNS records.
+		// The Address was just created or rebuilt, and does not record the external load balancer's address
+		// yet. Keep the addresses in the status, because removing them would also remove their DNS records.
+		return f.shownFrom(e)
 	}
 
 	for _, public := range e.Public[:min(len(e.Public), maxAddresses/2)] { // Leave room for the other family.
@@ -45,7 +50,7 @@ func (f *evaluation) addressesOf(e ipam.Entry) (out []clusterv1.LoadBalancerAddr
 	return out
 }
 
-// shownFrom returns the addresses from the pool of e that the status has now.
+// shownFrom returns the addresses in the LoadBalancer's current status that come from the AddressPool of e.
 func (f *evaluation) shownFrom(e ipam.Entry) []clusterv1.LoadBalancerAddress {
 	return slices.DeleteFunc(slices.Clone(f.LoadBalancer.Status.Addresses), func(a clusterv1.LoadBalancerAddress) bool {
 		return a.Pool != e.Pool
@@ -64,7 +69,9 @@ func (f *evaluation) addresses() (out []clusterv1.LoadBalancerAddress) {
 	return out
 }
 
-// targetFamilies returns the IP family of the internal address behind each public one.
+// targetFamilies maps each address of an external load balancer to the IP family of the internal address
+// behind it. The targets need that family, whereas the public address may be a hostname or of another
+// family.
 func (f *evaluation) targetFamilies() map[string]clusterv1.IPFamily {
 	families := map[string]clusterv1.IPFamily{}
 	for _, e := range f.allocation.Entries {
@@ -78,8 +85,9 @@ func (f *evaluation) targetFamilies() map[string]clusterv1.IPFamily {
 	return families
 }
 
-// missingPublic returns why an allocated address has no public one, or nil. blocking is true if the
-// LoadBalancer cannot do without it.
+// missingPublic returns why clients cannot reach one of the allocated addresses, or nil if they can reach
+// all. An address is unreachable if it needs a public address and has none. blocking is true if that makes
+// the LoadBalancer unusable, because it requires both IP families or has no reachable address.
 func (f *evaluation) missingPublic() (problem *diagnostic.Problem, blocking bool) {
 	reachable := map[netip.Addr]bool{}
 	for _, e := range f.allocation.Entries {
@@ -96,6 +104,8 @@ func (f *evaluation) missingPublic() (problem *diagnostic.Problem, blocking bool
 	return f.whyNotPublic(f.allocation.Entries[i]), required || len(reachable) == 0
 }
 
+// whyNotPublic explains why e has no public address: either its pool lacks a NAT mapping for it, or its
+// external load balancer has failed or is not ready yet.
 func (f *evaluation) whyNotPublic(e ipam.Entry) *diagnostic.Problem {
 	if e.External == nil {
 		return diagnostic.Problemf(clusterv1.ReasonNoPublicAddress,
@@ -127,7 +137,9 @@ func (f *evaluation) externalPortsOf(e ipam.Entry) (out []v1alpha1.ExternalPort)
 	return out
 }
 
-// externalProblems returns the ports that a published external load balancer does not forward.
+// externalProblems returns the ports that an external load balancer does not forward, divided into those
+// that have failed and those that are still being set up. It skips external load balancers that have no
+// address yet, which missingPublic reports.
 func (f *evaluation) externalProblems() (failed, waiting []proxystate.Problem) {
 	published := map[netip.Addr]bool{}
 	for _, e := range f.allocation.Entries {
@@ -154,7 +166,10 @@ func (f *evaluation) externalProblems() (failed, waiting []proxystate.Problem) {
 	return failed, waiting
 }
 
-// requirePublic withdraws the successes in s if clients cannot reach the proxies.
+// requirePublic corrects s for a LoadBalancer behind NAT or an external load balancer, which clients may be
+// unable to reach although the proxies serve it. It sets Programmed to false if a required public address
+// is missing, if a port is not forwarded yet, or if all ports have failed. In the first case, it also sets
+// Allocated to false.
 func (f *evaluation) requirePublic(s *backend.Status) {
 	missing, blocking := f.missingPublic()
 	failed, waiting := f.externalProblems()
@@ -170,8 +185,9 @@ func (f *evaluation) requirePublic(s *backend.Status) {
 	s.AddressProblem = cmp.Or(s.AddressProblem, missing)
 }
 
-// withPublicHosts returns the proxies with the host addresses that the LoadBalancer's clients use. It omits
-// the addresses that lack a NAT mapping.
+// withPublicHosts handles host ports from an AddressPool with NAT. It returns copies of the proxies in
+// which each host address is replaced by its public address, or omitted if it has no mapping. For other
+// LoadBalancers, it returns the proxies unchanged.
 func (f *evaluation) withPublicHosts(proxies []*proxystate.Proxy) []*proxystate.Proxy {
 	byFamily := map[ipam.Family]ipam.NAT{}
 	for _, e := range f.allocation.Entries {
@@ -200,7 +216,8 @@ func (f *evaluation) withPublicHosts(proxies []*proxystate.Proxy) []*proxystate.
 	return out
 }
 
-// publicHosts is like hostAddresses, but changes nothing while the pool's NAT is invalid.
+// publicHosts is like hostAddresses. While the AddressPool's spec.nat is invalid, however, the public
+// addresses are unknown, so it returns those that the status already lists.
 func (f *evaluation) publicHosts(need proxystate.Vector, proxies []*proxystate.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	for _, e := range f.allocation.Entries {
 		if e.IsHostPort() && f.nat[e.Pool].Invalid {

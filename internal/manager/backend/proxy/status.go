@@ -33,6 +33,8 @@ type evaluation struct {
 	waitingMessage      string               // The existing WaitingForProxies condition message to reuse, or empty to build a new one.
 }
 
+// status converts the evaluation to a backend.Status, without the fields that depend on the Backend's
+// state.
 func (f evaluation) status() backend.Status {
 	s := backend.Status{
 		Allocated: backend.Unmet(f.allocation.Reason, f.allocation.Message), Ports: portStatuses(f),
@@ -96,6 +98,8 @@ func portStatuses(f evaluation) []clusterv1.PortStatus {
 	})
 }
 
+// programmedOutcome returns the Programmed condition. The order of the cases matters: a generation that is
+// already Programmed stays so, even if its proxies later restart or become unreachable.
 func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outcome {
 	p := &f.programmed
 	switch {
@@ -139,6 +143,8 @@ func (f evaluation) withPortError(problems []proxystate.Problem, port clusterv1.
 	return port
 }
 
+// allocatedMessage returns the message of the AddressAllocated condition, such as "192.0.2.1 from pool
+// public".
 func (f evaluation) allocatedMessage() string {
 	var out []string
 	for _, e := range f.allocation.Entries {

@@ -32,6 +32,8 @@ func (p *targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{Paused: p.paused(), CleanupBlocked: p.cleanupBlocked(), ProxyPool: p.pool}
 }
 
+// paused returns why the proxies' reports about targets cannot be trusted, or "". That is the case while a
+// proxy of the pool is frozen, because it does not follow the hub's TargetGroups.
 func (p *targetObserver) paused() string {
 	if p.pool == "" {
 		return "" // The LoadBalancer has no proxy pool.
@@ -42,6 +44,8 @@ func (p *targetObserver) paused() string {
 	return ""
 }
 
+// cleanupBlocked returns why the deletion hooks must stay on the Machines of a deleted LoadBalancer, or "".
+// They must stay while a proxy may have connections that the hub does not know about.
 func (p *targetObserver) cleanupBlocked() string {
 	switch t := proxystate.FindBlockers(p.all); {
 	case len(t.Frozen) > 0:
@@ -54,6 +58,8 @@ func (p *targetObserver) cleanupBlocked() string {
 	return ""
 }
 
+// Observe implements backend.TargetObserver. If the LoadBalancer's proxy pool has no proxy that could
+// report on g, no target counts as drained.
 func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	relevant, err := p.proxiesFor(ctx, g)
 	if err != nil {

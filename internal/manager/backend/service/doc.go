@@ -9,4 +9,6 @@
 // with that name. The backend therefore creates the Service first and never modifies a Service that
 // it does not own. On deletion it waits for the Service's finalizers, deletes the slices, and only
 // then lets the LoadBalancer's finalizer be removed.
+//
+// Start reading at [Backend.Ensure], and at ensure in services.go, which does most of its work.
 package service

@@ -44,8 +44,9 @@ func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, p
 	return out, problem
 }
 
-// slicesForFamily builds the EndpointSlices of one IP family. active is true if any endpoint is
-// ready.
+// slicesForFamily builds the EndpointSlices of one IP family. If no target is usable, it marks the unready
+// targets as ready, unless spec.failOpen is false. That excludes draining targets and those with a weight
+// of zero. active is true if any endpoint is ready.
 func (w *Desired) slicesForFamily(s *corev1.Service, kind discoveryv1.AddressType, targets []lb.Target) (out []*discoveryv1.EndpointSlice, active bool) {
 	best := map[netip.Addr]int{} // Deduplicate addresses, preferring a usable target.
 	for i, m := range targets {
@@ -97,6 +98,7 @@ func (w *Desired) endpoint(m lb.Target) discoveryv1.Endpoint {
 	return e
 }
 
+// slice returns the EndpointSlice for one TargetGroup and IP family, with its ports but without endpoints.
 func (w *Desired) slice(s *corev1.Service, group string, kind discoveryv1.AddressType) *discoveryv1.EndpointSlice {
 	yes := true
 	out := &discoveryv1.EndpointSlice{

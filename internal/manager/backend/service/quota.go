@@ -95,6 +95,8 @@ func (s *Backend) stopWaiting(ref ipam.Ref) {
 	}
 }
 
+// forget stops counting a LoadBalancer against the Tenant's quota, and retries the LoadBalancers that wait
+// for that quota.
 func (s *Backend) forget(ref ipam.Ref) {
 	s.mu.Lock()
 	_, had := s.owners[ref]

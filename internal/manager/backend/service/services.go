@@ -94,7 +94,9 @@ func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState,
 	before := have
 	have, blocked, err := s.ensureService(ctx, ref, w, have)
 	if err == nil && blocked != nil && before != nil && isOwnedBy(before, ref.Name) && tenancy.NarrowsSources(before.Spec.LoadBalancerSourceRanges, w.LoadBalancer.Spec.SourceRanges) {
-		err = s.prune(ctx, before, nil) // The Service still admits clients that are now excluded.
+		// The Service could not be updated, so it still admits clients that spec.sourceRanges now excludes.
+		// Fail closed by removing its endpoints.
+		err = s.prune(ctx, before, nil)
 	}
 	if err != nil || blocked != nil {
 		return s.blockedState(ctx, ref, have, blocked, err)
@@ -182,6 +184,9 @@ func (s *Backend) mayBeUncached(ref ipam.Ref) bool {
 	return taken || owned
 }
 
+// ensureService creates or updates the Service. have is the existing Service with that name, or nil. It
+// returns a blocker if that Service is unrelated or is being deleted, if the Tenant's quota is used up, or
+// if the API server rejects the write.
 func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, have *corev1.Service) (*corev1.Service, *blocker, error) {
 	if have == nil {
 		return s.create(ctx, ref, w)
@@ -235,7 +240,9 @@ func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.
 	}
 	t, err := classifyError(err, "creating Service", next)
 	if t != nil {
-		s.forget(ref) // Release the quota reservation only if the API server rejected the Service. After any other error, the Service may exist.
+		// Release the quota only if the API server rejected the Service. After any other error, the Service
+		// may exist.
+		s.forget(ref)
 	}
 	return nil, t, err
 }

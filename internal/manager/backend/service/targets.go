@@ -61,6 +61,7 @@ func (e *targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: e.next}
 }
 
+// Observe implements backend.TargetObserver. It lists the EndpointSlices only once for all groups.
 func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	if !e.read {
 		var err error
@@ -82,6 +83,8 @@ func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, e
 	return func(at int) targetstate.TargetObservation { return out[at] }, nil
 }
 
+// observeDraining reports a target as drained once it has not been ready in any EndpointSlice for the drain
+// timeout. It records the start of that period in entry, and requests another check at its end.
 func (e *targetObserver) observeDraining(t *v1alpha1.Target, entry *backend.TargetEntry) targetstate.TargetObservation {
 	s := targetstate.TargetObservation{Observer: "Service " + e.service}
 	_, ready := e.find(t, func(*discoveryv1.EndpointSlice) bool { return true })

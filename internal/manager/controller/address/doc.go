@@ -5,4 +5,6 @@
 //
 // An allocated Address whose LoadBalancer is missing is orphaned. The controller retains it for a
 // day, in case the LoadBalancer is recreated, and then releases it.
+//
+// Start at Reconciler.Reconcile, which calls release or reconcileOrphan.
 package address

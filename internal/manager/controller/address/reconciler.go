@@ -66,6 +66,9 @@ func New(o Options) *Reconciler {
 	return r
 }
 
+// proxiesChanged enqueues the Addresses whose release can continue after a change in the proxies' state: those
+// of pools that have recovered from a hub restore, those that all proxies have released, and those that are
+// now blocked by a different set of unreachable proxies.
 func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 	if unfrozen := r.takeUnfrozenPools(); len(unfrozen) > 0 {
 		for _, a := range r.Allocator.ReleasingOrOrphaned() {
@@ -165,7 +168,8 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	return reconcile.Result{}, nil
 }
 
-// reportBlocked names the unreachable proxies to those who wait for the release of an Address.
+// reportBlocked records which unreachable proxies block the release of an Address, so that other controllers
+// can name them in their status. It emits an event when the list changes to one that is not empty.
 func (r *Reconciler) reportBlocked(a *v1alpha1.Address, proxies []string) {
 	changed := r.Allocator.SetBlockingProxies(a.Name, proxies)
 	if changed && len(proxies) > 0 && r.Events != nil {

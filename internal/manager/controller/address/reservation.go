@@ -21,7 +21,9 @@ const DefaultSaveTimeout = 10 * time.Second
 // saveInterval is how often a release checks the cached pool for its reservation.
 const saveInterval = 200 * time.Millisecond
 
-// awaitsSave reports whether an Address must stay because it is the only record of its reservation.
+// awaitsSave reports whether the deletion of an Address must wait until its reservation appears in the pool's
+// status.reserved. Without the Address or that entry, the next manager would not know the reservation. The
+// wait ends after SaveTimeout.
 func (r *Reconciler) awaitsSave(ctx context.Context, a *v1alpha1.Address) bool {
 	pool := &v1alpha1.AddressPool{}
 	err := r.Client.Get(ctx, client.ObjectKey{Name: a.Spec.Pool}, pool)

@@ -29,6 +29,7 @@ type problems struct {
 	external diagnostic.Problem
 }
 
+// findProblems collects the inputs for a pool's Degraded condition, except claims, which the caller sets.
 func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) (problems, error) {
 	blocked, err := r.blockingProxies(ctx, p)
 	if err != nil {

@@ -27,8 +27,10 @@ func (r *Reconciler) leases(ctx context.Context, p *v1alpha1.AddressPool) ([]v1a
 	return mergeLeases(p.Spec.DHCP.ClientIDs(), p.Status.Leases, reports), nil
 }
 
-// mergeLeases returns one lease for each client identifier. Its address is the one that changed
-// last in reports, or else the known one. It has an error unless a proxy renews that address.
+// mergeLeases combines the DHCP leases that several proxies report into one lease for each client identifier
+// in ids. It takes the address that changed most recently. If no proxy reports one, it keeps the lease in
+// known, the pool's current status. A lease has an error if no proxy renews its address, or if an earlier
+// lease has the same address.
 func mergeLeases(ids []string, known, reports []v1alpha1.DHCPLease) []v1alpha1.DHCPLease {
 	var out []v1alpha1.DHCPLease
 	for _, id := range ids {

@@ -224,6 +224,8 @@ func (r *Reconciler) leftoversMessage(ctx context.Context, p *v1alpha1.AddressPo
 		v1alpha1.SystemNamespace, diagnostic.List(services, 3)), nil
 }
 
+// ready returns the Ready condition, which says whether the pool can allocate addresses. Its message also
+// mentions problems that affect only some addresses, such as allocations outside the current ranges.
 func ready(p *v1alpha1.AddressPool, counts ipam.Counts, supply ipam.SupplyStatus) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, ObservedGeneration: p.Generation}
 	switch why := cmp.Or(Convert(p).Unusable, counts.NATProblem); {

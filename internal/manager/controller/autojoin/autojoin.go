@@ -1,4 +1,6 @@
-// Package autojoin adds the Cluster API Clusters that have the label fairlead.dev/join to the hub.
+// Package autojoin joins Cluster API Clusters to the hub, so that nobody has to run kubectl fairlead join for
+// each new cluster. For a Cluster with the label fairlead.dev/join=true, it creates a Tenant and installs the
+// agent with the Cluster's kubeconfig Secret. Start at reconciler.sync.
 package autojoin
 
 import (
@@ -28,7 +30,8 @@ import (
 
 const (
 	retryInterval = 30 * time.Second
-	// reinstallInterval gives an agent that has not started yet a new join token in time.
+	// reinstallInterval is how often an agent that has never connected is installed again. Each installation
+	// gives it a new join token before the previous one expires.
 	reinstallInterval = install.JoinTokenTTL / 2
 	// reminderInterval repeats a warning before its event expires.
 	reminderInterval = 30 * time.Minute
@@ -38,7 +41,7 @@ const (
 type Options struct {
 	// Server is the URL at which agents reach the hub. If it is empty, the controller does not run.
 	Server string
-	// Namespaces lists those whose Clusters can join. The permission to read their kubeconfigs is not
+	// Namespaces lists the namespaces whose Clusters can join. The permission to read their kubeconfigs is not
 	// enough, because the administrator of any namespace can grant that.
 	Namespaces []string
 	// Networks contains all target ranges that Clusters can get. Without it, they need a tunnel.
@@ -102,7 +105,8 @@ func Setup(m *setup.Manager, o Options) error {
 	}
 
 	return clusterwatch.WhenServed(m, contract.Manager(), func(cluster client.Object) error {
-		// The initial list of Tenants leads to the Clusters that were deleted while no manager ran.
+		// Watch the creation of Tenants, which includes the initial list, to find the Clusters that were
+		// deleted while no manager ran.
 		onlyCreation := predicate.Funcs{
 			UpdateFunc: func(event.UpdateEvent) bool { return false },
 			DeleteFunc: func(event.DeleteEvent) bool { return false },
@@ -133,6 +137,8 @@ func originOf(cluster client.Object) string {
 	return v1alpha1.NewOrigin(v1alpha1.OriginCluster, client.ObjectKeyFromObject(cluster)).String()
 }
 
+// Reconcile joins one Cluster if it has the join label and is neither paused nor being moved. It reports a
+// failure as an event on the Cluster, and retries after retryInterval.
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -1,5 +1,9 @@
 // Package capi sets up the Cluster API controllers. They run in the manager, or in the agent
 // of a management cluster whose hub is another cluster.
+//
+// The subpackage clusterendpoint gives a Cluster its control plane endpoint, and targetsync keeps Machines in
+// the load balancer. The subpackages externalcontrolplane and unmanagedcluster implement Cluster API's
+// provider contracts for clusters that another system runs. Start at Setup.
 package capi
 
 import (

@@ -9,8 +9,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// addressRanges returns the value of status.addressRanges. It includes the AddressPools that the class no
-// longer lists, but from which its proxies still serve addresses.
+// addressRanges returns the value of status.addressRanges: the ranges that contain every address that the
+// class's proxies serve. Proxies of other pools refuse these ranges as targets. The result includes
+// AddressPools that the class no longer lists, but from which its proxies still serve addresses.
+//
+// It returns nil if fixed ranges cannot describe all of those addresses. The other proxies then watch the
+// Address objects instead.
 func (r *Reconciler) addressRanges(ctx context.Context, class *v1alpha1.LoadBalancerClass) ([]string, error) {
 	if class.Spec.Proxy == nil {
 		return nil, nil

@@ -1,6 +1,8 @@
 // Package class reconciles LoadBalancerClasses. The Accepted condition reports whether a class is
 // valid and its AddressPools exist. A finalizer blocks deletion while LoadBalancers use the class,
 // because they would stop serving without it.
+//
+// Start at Reconciler.Reconcile.
 package class
 
 import (
@@ -117,6 +119,8 @@ func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) 
 	return out, nil
 }
 
+// accepted returns the Accepted condition of a class. missing lists its AddressPools that do not exist. A
+// valid class that needs pools is accepted as long as one of them exists.
 func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionAccepted, Status: metav1.ConditionFalse, ObservedGeneration: class.Generation}
 	for _, p := range translate.ValidateClass(class) {
@@ -142,6 +146,7 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 	return c
 }
 
+// ignoredFieldsMessage describes the fields of a class that have no effect, or returns "".
 func ignoredFieldsMessage(class *v1alpha1.LoadBalancerClass) string {
 	var out []string
 	for _, p := range translate.ValidateClass(class) {

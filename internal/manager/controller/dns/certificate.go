@@ -40,7 +40,9 @@ type certificateStatus struct {
 	NotAfter   metav1.Time        `json:"notAfter"`
 }
 
-// syncCertificate applies the Certificate of an alternate endpoint, and sets the CertificateReady condition.
+// syncCertificate requests a cert-manager Certificate for a name in a LoadBalancer's spec.alternateEndpoints,
+// if the zone has an issuer, and sets the DNSRecord's CertificateReady condition. It waits until the name is
+// published.
 func (p *planner) syncCertificate(ctx context.Context, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord) (reconcile.Result, error) {
 	var result reconcile.Result
 	next := record.DeepCopy()
@@ -101,8 +103,8 @@ func (p *planner) certificateProblem(ctx context.Context, zone *v1alpha1.DNSZone
 	return p.outdatedMachinesProblem(ctx, record)
 }
 
-// applyCertificate returns the Certificate's status. The DNSRecord owns the Certificate, so that survives a
-// move of the name to another LoadBalancer.
+// applyCertificate creates or updates the Certificate for a DNSRecord, and returns its status. The DNSRecord
+// is the owner, so the Certificate survives when the name moves to another LoadBalancer.
 func (p *planner) applyCertificate(ctx context.Context, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord) (certificateStatus, error) {
 	issuer := zone.Spec.CertificateIssuer
 	kind := schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
@@ -125,8 +127,9 @@ func (p *planner) applyCertificate(ctx context.Context, zone *v1alpha1.DNSZone, 
 	return applied.Status, err
 }
 
-// issuedCertificate returns the times for status.certificate. The start of a certificate's validity does not show
-// when it was renewed, because issuers set that up to an hour into the past.
+// issuedCertificate returns the value of status.certificate. When the expiry time changes, it records now as
+// the issue time. NotBefore does not show when a certificate was renewed, because issuers set it up to an hour
+// into the past, so it is used only for the first certificate.
 func issuedCertificate(previous *v1alpha1.IssuedCertificate, status certificateStatus, now metav1.Time) *v1alpha1.IssuedCertificate {
 	switch {
 	case previous == nil:
@@ -209,8 +212,9 @@ func mentions(o *unstructured.Unstructured, value string) bool {
 	return err == nil && strings.Contains(string(spec), strconv.Quote(value))
 }
 
-// bootstrapTime returns when a Machine's bootstrap data was generated, or false if it has none yet. A first
-// Machine is created before the certificate, and waits for it.
+// bootstrapTime returns when a Machine's bootstrap data was generated, or false if it has none yet. That time
+// shows which certificate the Machine has. Its creation time does not, because the first Machine is created
+// before the certificate and waits for it.
 func bootstrapTime(machine *unstructured.Unstructured) (time.Time, bool) {
 	var parsed struct {
 		Status struct {

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// withoutForeignNames returns the claims that the delegations allow, and reports the others in events.
+// withoutForeignNames drops the claims on names that are delegated to another Tenant, for example through its
+// spec.hostnames, and records a warning event for each.
 func (p *planner) withoutForeignNames(ctx context.Context, claims []claim) (allowed []claim, err error) {
 	delegations, err := delegationsOf(ctx, p.m.Client, claims)
 	if err != nil {
@@ -43,7 +44,7 @@ func (p *planner) withoutForeignNames(ctx context.Context, claims []claim) (allo
 	return allowed, nil
 }
 
-// delegationsOf returns delegations that are correct for the hosts of the claims.
+// delegationsOf reads which Tenants own the claimed hosts. The result is valid only for those hosts.
 func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (tenancy.Delegations, error) {
 	hosts := sets.New[string]()
 	for _, c := range claims {

@@ -19,6 +19,7 @@ const (
 	exposurePublic
 )
 
+// exposure classifies the addresses of a claim. A target that is a hostname counts as public.
 func (c claim) exposure() exposure {
 	isPublic := func(target string) bool {
 		ip, err := netip.ParseAddr(target)
@@ -33,7 +34,7 @@ func (c claim) exposure() exposure {
 	return exposurePrivate
 }
 
-// markInternal sets claim.internal.
+// markInternal marks the claims of the Routes that use their Tenant's spec.internalClass.
 func (p *planner) markInternal(ctx context.Context, claims []claim) error {
 	for i, c := range claims {
 		route, ok := c.object.(*v1alpha1.Route)
@@ -49,8 +50,10 @@ func (p *planner) markInternal(ctx context.Context, claims []claim) error {
 	return nil
 }
 
-// preferExternal keeps only the most exposed claims among each cluster's Ingresses. That takes no name from its
-// owner, because the agent gives a host one owner in all classes. It modifies claims.
+// preferExternal handles a cluster whose Ingresses have the same host in several classes, such as an internal
+// and a public one. Among each cluster's Ingresses, it keeps only the claims whose addresses the most clients
+// can reach. This cannot move the name to another namespace of the cluster, because the agent gives a host the
+// same owner in all classes. It modifies claims.
 func preferExternal(claims []claim) []claim {
 	isIngress := func(c claim) bool { return v1alpha1.OriginOf(c.object).Kind == v1alpha1.OriginIngress }
 

@@ -48,7 +48,8 @@ func dnsEndpoint(host string) *unstructured.Unstructured {
 	return object(schema.GroupVersionKind{Group: "externaldns.k8s.io", Version: "v1alpha1", Kind: "DNSEndpoint"}, v1alpha1.SystemNamespace, recordName(host))
 }
 
-// Get returns no targets, so that Set always runs and checks the progress of external-dns.
+// Get returns the owner of a name's DNSEndpoint, if there is one. It returns no targets, so that Set always
+// runs and checks the progress of external-dns.
 func (e *externalDNS) Get(ctx context.Context, name string) (dns.Record, error) {
 	o := dnsEndpoint(name)
 	if err := e.m.GetAPIReader().Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
@@ -57,6 +58,8 @@ func (e *externalDNS) Get(ctx context.Context, name string) (dns.Record, error) 
 	return dns.Record{Name: name, Owner: cmp.Or(o.GetAnnotations()[ownerAnnotation], "another DNSEndpoint")}, nil
 }
 
+// Set applies the DNSEndpoint for a record, or deletes it if the record has no targets. It returns
+// dns.ErrPending until external-dns has read the current generation.
 func (e *externalDNS) Set(ctx context.Context, _, desired dns.Record) error {
 	o := dnsEndpoint(desired.Name)
 	if len(desired.Targets) == 0 {

@@ -6,8 +6,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// chooseForOwner is like choose. In addition, a name stays with a namespace of a tenant cluster while that
-// has a claim, although all Routes of the cluster are in one hub namespace.
+// chooseForOwner is like choose, but also keeps the namespaces of one tenant cluster from taking each other's
+// names. choose cannot tell them apart, because their Routes share one hub namespace. While the namespace that
+// has the record still claims the name, the claims of the cluster's other namespaces (its rivals) are ignored.
 func chooseForOwner(claims []claim, current *v1alpha1.DNSRecordSpec) *v1alpha1.DNSRecordSpec {
 	if current == nil {
 		return choose(claims, nil)
@@ -33,7 +34,8 @@ func areRivals(a, b v1alpha1.DNSSource) bool {
 	return bothHaveOrigins && a.Namespace == b.Namespace && a.OriginNamespace != b.OriginNamespace
 }
 
-// losesTo reports whether the record of another namespace keeps c from getting its requests.
+// losesTo reports whether the name of c is published for another namespace, so that its clients do not reach
+// the addresses of c.
 func (c claim) losesTo(record *v1alpha1.DNSRecordSpec) bool {
 	if c.Source.Namespace != record.Source.Namespace {
 		return true

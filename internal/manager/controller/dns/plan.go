@@ -50,7 +50,8 @@ func endpointName(l *clusterv1.LoadBalancer) string {
 	return dnsName(l.Spec.Endpoint.Host)
 }
 
-// claimsOf returns the claims of a LoadBalancer or Route.
+// claimsOf returns a claim for each DNS name of an object: the endpoint and alternate endpoints of a
+// LoadBalancer, or the hostnames of a Route. It skips a name that would point to itself.
 func claimsOf(o client.Object) (out []claim) {
 	c := claim{object: o}
 	c.Source = v1alpha1.DNSSource{Namespace: o.GetNamespace(), Name: o.GetName()}
@@ -126,9 +127,12 @@ func allows(zone *v1alpha1.DNSZone, namespace, host string) bool {
 	})
 }
 
-// choose returns the record for a name, or nil if it should not exist. claims holds the claims that
-// the zone allows, and current is the existing record or nil. A name stays in its namespace while
-// that has a claim. It stays with its object until a serving one has a higher priority.
+// choose decides which claim gets a name, and returns the record for it, or nil if there should be none.
+// claims holds the claims that the zone allows, and current is the existing record or nil.
+//
+// The object that has the record keeps it. If that object no longer claims the name, the oldest claim with an
+// address wins, and claims from the record's namespace come first. In both cases, a serving claim with a
+// higher priority in the winner's namespace then takes the name over.
 func choose(claims []claim, current *v1alpha1.DNSRecordSpec) *v1alpha1.DNSRecordSpec {
 	var holder *claim
 	var candidates []claim

@@ -45,6 +45,9 @@ func notAllowed(zone *v1alpha1.DNSZone, namespace, host string) string {
 	return fmt.Sprintf("DNSZone %s does not let namespace %s publish %s. Ask the hub administrator to add the name to its spec.allow.", zone.Name, namespace, host)
 }
 
+// Reconcile creates, updates or deletes the DNSRecord for one name, according to the claim that wins it. If
+// the name moves to another zone or namespace, the record is deleted first, and a later reconcile creates the
+// new one.
 func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	zone, record, err := zoneAndRecord(ctx, p.m.Client, req.Name)
 	if err != nil {

@@ -37,6 +37,8 @@ func setupZoneProtector(m *setup.Manager) error {
 	)
 }
 
+// Reconcile keeps a finalizer on a DNSZone while it has DNSRecords, and lists their names in the status if
+// they block its deletion.
 func (p *zoneProtector) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	zone := &v1alpha1.DNSZone{}
 	if err := p.client.Get(ctx, req.NamespacedName, zone); err != nil {

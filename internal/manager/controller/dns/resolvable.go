@@ -39,6 +39,9 @@ var resolutionChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bo
 	return setup.ContentChanged.Update(e) || !slices.Equal(e.ObjectOld.(*clusterv1.LoadBalancer).Status.Addresses, e.ObjectNew.(*clusterv1.LoadBalancer).Status.Addresses)
 }}
 
+// Reconcile checks whether the hostname in a LoadBalancer's spec.endpoint resolves to one of its addresses,
+// and writes the result to DNSResolvable. It repeats a failed check with backoff, and a successful one
+// periodically.
 func (c *checker) Reconcile(ctx context.Context, req reconcile.Request) (result reconcile.Result, err error) {
 	l := &clusterv1.LoadBalancer{}
 	if err := c.m.Client.Get(ctx, req.NamespacedName, l); err != nil || l.DeletionTimestamp != nil {

@@ -31,6 +31,7 @@ type routeReporter struct {
 	client client.Client
 }
 
+// setupRouteReporter adds the controller for the DNSFailed condition and its watches to m.
 func setupRouteReporter(m *setup.Manager) error {
 	routes := func(ctx context.Context, options ...client.ListOption) (out []reconcile.Request) {
 		for _, o := range list(ctx, m, &v1alpha1.RouteList{}, options...) {
@@ -75,6 +76,7 @@ func setupRouteReporter(m *setup.Manager) error {
 	)
 }
 
+// Reconcile sets or removes the DNSFailed condition of one Route.
 func (r *routeReporter) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	route := &v1alpha1.Route{}
 	if err := r.client.Get(ctx, req.NamespacedName, route, client.UnsafeDisableDeepCopy); err != nil {
@@ -101,7 +103,9 @@ func (r *routeReporter) Reconcile(ctx context.Context, req reconcile.Request) (r
 	return reconcile.Result{}, nil
 }
 
-// problemOf describes the names of a Route that are not published, or returns nil.
+// problemOf returns why hostnames of a Route are not published, or nil. It reports the first cause that it
+// finds, with the hostnames that share it. Names outside all DNSZones are not Fairlead's to publish, and are
+// ignored.
 func (r *routeReporter) problemOf(ctx context.Context, route *v1alpha1.Route) (*diagnostic.Problem, error) {
 	zones := &v1alpha1.DNSZoneList{}
 	if err := r.client.List(ctx, zones, client.UnsafeDisableDeepCopy); err != nil {
@@ -164,6 +168,7 @@ type nameOwners struct {
 	generatedDomains []string
 }
 
+// readOwners reads the Tenant, delegations and generated domains that apply to the claims of one Route.
 func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims []claim) (nameOwners, error) {
 	classes := &v1alpha1.LoadBalancerClassList{}
 	classesErr := r.client.List(ctx, classes, client.UnsafeDisableDeepCopy)
@@ -185,6 +190,8 @@ func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims
 	return owners, nil
 }
 
+// read collects the state of one hostname. It checks who owns the name only if the Route's namespace does not
+// already have its DNSRecord.
 func (r *routeReporter) read(ctx context.Context, c claim, zone *v1alpha1.DNSZone, owners nameOwners) (routeName, error) {
 	name := routeName{claim: c, zone: zone}
 	record := &v1alpha1.DNSRecord{}

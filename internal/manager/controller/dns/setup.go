@@ -5,6 +5,9 @@
 //	        ▲                 └─▶ Certificate                            │
 //	        ├──────────── DNSResolvable ◀─ checker ◀─────────────────────┤
 //	        └──────────── DNSFailed ◀───── routeReporter ◀───────────────┘
+//
+// Start at planner.Reconcile. A claim is the request of a LoadBalancer or Route for one name, and choose
+// decides between the claims on the same name.
 package dns
 
 import (
@@ -141,6 +144,7 @@ func list(ctx context.Context, m *setup.Manager, into client.ObjectList, options
 	return objects
 }
 
+// tryList returns the items of a cached list. They are shared with the cache and must not be modified.
 func tryList(ctx context.Context, m *setup.Manager, into client.ObjectList, options ...client.ListOption) (out []client.Object, err error) {
 	if err := m.Client.List(ctx, into, append(options, client.UnsafeDisableDeepCopy)...); err != nil {
 		return nil, fmt.Errorf("listing %T: %w", into, err)

@@ -60,9 +60,12 @@ func setProxyProtocol(service *corev1.Service, p *v1alpha1.ExternalProxyProtocol
 	metav1.SetMetaDataAnnotation(&service.ObjectMeta, proxyProtocolRecord, string(record))
 }
 
-// keptProxyProtocol returns the settings for an existing Service, or nil. Only trustedProxies follows the
-// pool. No load balancer reports when it starts or stops sending the header, and while proxies expect one
-// that it does not send, every client can write its own.
+// keptProxyProtocol returns the PROXY protocol settings for an existing Service, or nil if it was created
+// without them. A Service keeps its original settings when the pool changes, except for trustedProxies.
+//
+// Switching would be unsafe, because no load balancer reports when it starts or stops sending the header.
+// While proxies expect a header that the load balancer does not send, any client can send one with a forged
+// address.
 func keptProxyProtocol(settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service) *v1alpha1.ExternalProxyProtocol {
 	kept := recordedProxyProtocol(service)
 	if kept != nil && settings.ProxyProtocol != nil {
@@ -88,8 +91,10 @@ type untrustedNetwork struct {
 	hosts string
 }
 
-// describe sets ProxyProtocolFrom and ClientUnknown for a Service as the API server has it, which may be nil.
-// If it sets ProxyProtocolFrom, the caller must call it again after clientRecheckInterval.
+// describe records in out whether proxies can trust the client addresses that they see behind a Service, which
+// may be nil. ProxyProtocolFrom lists the networks that send the PROXY header, and ClientUnknown says why the
+// addresses cannot be trusted. If it sets ProxyProtocolFrom, the caller must call it again after
+// clientRecheckInterval, because a new Node or Tenant can change the result.
 func (c *clientChecker) describe(
 	ctx context.Context, settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service, out *v1alpha1.AddressExternal,
 ) error {
@@ -114,9 +119,10 @@ func (c *clientChecker) describe(
 	return nil
 }
 
-// whySourceIsHidden returns "" if packets have the client's source address. Only the administrator can say so.
-// The Service's status cannot, because the API server adds ipMode VIP to every IP address that lacks a mode.
-// A wrong guess would make an allow list with the load balancer's network admit everyone.
+// whySourceIsHidden returns why packets may not have the client's source address, or "" if they do. It relies
+// on the pool's clientAddress, which the administrator sets. The Service's status is no evidence, because the
+// API server adds ipMode VIP to every IP address that lacks a mode. A wrong guess would make an allow list
+// with the load balancer's network admit everyone.
 func whySourceIsHidden(settings *v1alpha1.ExternalLoadBalancer, service *corev1.Service) string {
 	switch {
 	case service.Spec.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal:
@@ -147,7 +153,11 @@ func whyHeaderIsForgeable(header *v1alpha1.ExternalProxyProtocol, service *corev
 	return ""
 }
 
-// untrustedNetworks ignores TargetGroups, with which one tenant could close the restricted Routes of all.
+// untrustedNetworks returns the networks that must not be trusted to send a PROXY header: the hub's Nodes and
+// Pods, and the Tenants' target ranges. It caches them for clientRecheckInterval.
+//
+// It ignores the addresses in TargetGroups. Tenants write those, so one tenant could list a trusted address
+// and make the restricted Routes of all tenants fail closed.
 func (c *clientChecker) untrustedNetworks(ctx context.Context) ([]untrustedNetwork, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

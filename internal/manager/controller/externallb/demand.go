@@ -20,17 +20,19 @@ import (
 type demand struct {
 	address netip.Addr
 	pool    *v1alpha1.AddressPool
-	// owner has the fields of a record that identify the allocation.
+	// owner identifies the allocation. Only Pool, AddressUID and Holders are set.
 	owner serviceRecord
-	// allocated lists the Addresses in that phase.
+	// allocated lists the Addresses in the phase Allocated.
 	allocated []*v1alpha1.Address
-	// wanted maps the ports to forward to their holders' namespaces. held includes those being released.
+	// wanted maps the ports to forward to their holders' namespaces. held has all ports of the Addresses,
+	// including those that are being released or cannot be served.
 	wanted map[ipam.Port]string
 	held   sets.Set[ipam.Port]
 	// reserved has the held ports that would capture a Node's own traffic.
 	reserved sets.Set[ipam.Port]
 	onNodes  bool
-	// layer4 has the ports that cannot be served because of proxyProtocol.
+	// layer4 has the ports that cannot be served because the load balancer sends the PROXY protocol, which
+	// only HTTP and HTTPS ports accept.
 	layer4        sets.Set[ipam.Port]
 	proxyProtocol *v1alpha1.ExternalProxyProtocol
 	published     map[ipam.Port]v1alpha1.ExternalPort
@@ -39,6 +41,8 @@ type demand struct {
 	mayRemovePorts bool
 }
 
+// demandOf combines the Addresses of one internal IP address. A pool that allocates single ports has one
+// Address for each port, and other pools have one for the whole IP address.
 func (r *Reconciler) demandOf(address netip.Addr, pool *v1alpha1.AddressPool, addresses []allocator.Address) *demand {
 	d := &demand{
 		address:        address,
@@ -66,6 +70,7 @@ func (r *Reconciler) demandOf(address netip.Addr, pool *v1alpha1.AddressPool, ad
 	return d
 }
 
+// add adds the ports of an Address to d, with the state that an earlier reconcile published for them.
 func (d *demand) add(a *v1alpha1.Address) {
 	isAllocated := a.Spec.Phase == v1alpha1.AddressAllocated
 	if isAllocated {
@@ -97,7 +102,9 @@ func heldPorts(a *v1alpha1.Address) map[ipam.Port]string {
 	return ports
 }
 
-// currentRecord returns the record of the allocation's Service, which may be nil, corrected for edits by others.
+// currentRecord returns the record in a Service's annotation, corrected for edits by others. If the annotation
+// is lost, the ports that the Addresses list with a node port count as accepted. Accepted ports that the
+// Service no longer has are dropped, and so is a trial with such a port. service may be nil.
 func (d *demand) currentRecord(service *corev1.Service) serviceRecord {
 	record := recordOf(service)
 	if record.Pool == "" {
@@ -119,7 +126,10 @@ func (d *demand) currentRecord(service *corev1.Service) serviceRecord {
 	return record
 }
 
-// chooseProxyProtocol sets d.proxyProtocol and d.layer4. service may be nil.
+// chooseProxyProtocol decides whether the Service uses the PROXY protocol, and sets d.proxyProtocol and
+// d.layer4. A new Service, for which service is nil, uses it if the pool asks for it, the address is not
+// allocated by port, and all ports are HTTP or HTTPS. An existing Service keeps its setting. If it uses the
+// protocol, ports of other modes are removed from d.wanted.
 func (r *Reconciler) chooseProxyProtocol(ctx context.Context, d *demand, service *corev1.Service) error {
 	header := d.pool.Spec.ExternalLoadBalancer.ProxyProtocol
 	if service != nil {

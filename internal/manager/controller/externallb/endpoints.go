@@ -89,7 +89,8 @@ func endpointsIndexKeys(o client.Object) []string {
 	return nil
 }
 
-// summarizeProxies returns a value that acknowledgements do not change.
+// summarizeProxies returns the properties of each proxy that affect the EndpointSlices. Comparing two results
+// avoids a reconcile for each acknowledgement.
 func summarizeProxies(proxies []*proxystate.Proxy) map[string]string {
 	summary := map[string]string{}
 	for _, p := range proxies {
@@ -144,7 +145,8 @@ func (r *endpointsReconciler) Reconcile(ctx context.Context, _ reconcile.Request
 	return result, nil
 }
 
-// readPools omits Services without an Address. They keep their endpoints, which a restored hub may need.
+// readPools returns the Services in front of each proxy pool, by the pool's name. It omits Services that are
+// being deleted or have no Address. Those keep their endpoints, which a restored hub may still need.
 func (r *endpointsReconciler) readPools(ctx context.Context) (map[string]servedPool, error) {
 	services := &corev1.ServiceList{}
 	err := r.client.List(ctx, services, client.InNamespace(v1alpha1.SystemNamespace), client.HasLabels{v1alpha1.LabelExternalLoadBalancer})
@@ -177,6 +179,8 @@ func (r *endpointsReconciler) readPools(ctx context.Context) (map[string]servedP
 	return pools, nil
 }
 
+// deregistrationTime returns how long the load balancers of an AddressPool take to notice that a proxy was
+// added or removed.
 func (r *endpointsReconciler) deregistrationTime(ctx context.Context, addressPool string) (time.Duration, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := r.client.Get(ctx, client.ObjectKey{Name: addressPool}, pool); client.IgnoreNotFound(err) != nil {
@@ -188,7 +192,8 @@ func (r *endpointsReconciler) deregistrationTime(ctx context.Context, addressPoo
 	return defaultDeregistration, nil
 }
 
-// refreshMembers returns the members of each proxy pool, sorted by name.
+// refreshMembers updates r.members from the current proxies, keeping the state and timers of known ones. It
+// returns the members of each proxy pool, sorted by name.
 func (r *endpointsReconciler) refreshMembers() map[string][]*member {
 	previous := r.members
 	r.members = map[string]*member{}
@@ -205,7 +210,9 @@ func (r *endpointsReconciler) refreshMembers() map[string][]*member {
 	return byPool
 }
 
-// syncPool reports whether a proxy is about to leave a load balancer.
+// syncPool decides which proxies of a pool receive traffic, and writes the EndpointSlices of the pool's
+// Services. isWaiting is true while a proxy's targetFaultDelay is running, so the caller must check again
+// soon.
 func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, members []*member) (isWaiting bool, _ error) {
 	families := sets.New[corev1.IPFamily]()
 	for _, service := range pool.services {
@@ -245,6 +252,9 @@ func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, mem
 	return isWaiting, nil
 }
 
+// newEndpointSlice returns the desired EndpointSlice of a Service for one IP family. Each proxy with an
+// address in that family is an endpoint on the Service's node ports, and is ready if it should receive
+// traffic.
 func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members []*member) *discoveryv1.EndpointSlice {
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
@@ -304,6 +314,7 @@ func (r *endpointsReconciler) removeOutdone(want, current *discoveryv1.EndpointS
 	}
 }
 
+// writeSlice creates or updates the EndpointSlice of a Service for one IP family.
 func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedService, family corev1.IPFamily, members []*member) error {
 	want := newEndpointSlice(service.Service, family, members)
 	current := &discoveryv1.EndpointSlice{}
@@ -329,6 +340,8 @@ func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedServ
 	return r.client.Update(ctx, next, client.FieldOwner(kube.FieldManager))
 }
 
+// annotate records the state of a member in an annotation of its Proxy, from which the next leader restores
+// it.
 func (r *endpointsReconciler) annotate(ctx context.Context, m *member) error {
 	if m.state == m.ExternalTraffic {
 		return nil

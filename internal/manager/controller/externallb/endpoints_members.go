@@ -17,14 +17,16 @@ type member struct {
 	state v1alpha1.ExternalTraffic
 	// published is when all EndpointSlices first reflected state, or zero.
 	published time.Time
-	// terminating is true in the first half of a planned departure. Health checks fail already, but MetalLB,
-	// which moves open connections too, keeps the Node while the proxy closes its HTTP connections.
+	// terminating is true for the first half of the deregistration time after a draining proxy starts to
+	// leave. The load balancer's health checks already fail then. But MetalLB, which would move open
+	// connections too, keeps using the Node while the proxy closes its HTTP connections.
 	terminating bool
 	// outdoneSince holds the addresses that another member serves better, and when that began.
 	outdoneSince map[netip.Addr]time.Time
 }
 
-// memberRank orders proxies from worst to best. Those with the best rank get the traffic, so some always do.
+// memberRank orders proxies from worst to best. The proxies with the best rank in a pool get the traffic, so a
+// pool has endpoints even if all of its proxies are failing or draining.
 type memberRank int
 
 const (
@@ -36,6 +38,8 @@ const (
 	rankServing
 )
 
+// rank returns how suitable a proxy is for traffic. A draining or unconfirmed proxy ranks lower if it is not a
+// ready endpoint, so that it can keep its traffic but does not easily get new traffic.
 func (m *member) rank() memberRank {
 	v := m.Verdict()
 	isFailing := v.Fitness == v1alpha1.ProxyFailing
@@ -74,7 +78,8 @@ func (m *member) enter(state v1alpha1.ExternalTraffic) {
 	}
 }
 
-// expire ends a transition that the load balancers have had time to notice.
+// expire completes the state Joining or Leaving once the EndpointSlices have shown it for delay, the time that
+// the load balancers need to notice a change.
 func (m *member) expire(now time.Time, delay time.Duration) {
 	if m.published.IsZero() {
 		return
@@ -104,7 +109,9 @@ const (
 	memberNeeded
 )
 
-// addDemands raises the demand for the members that one IP family needs.
+// addDemands records in demands which members must receive the traffic of one IP family: those with the best
+// rank, and a working proxy that is draining while no better one receives traffic yet. It never lowers a
+// demand, so calls for both families combine.
 func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) {
 	var candidates, usable []*member
 	for _, m := range members {
@@ -138,7 +145,8 @@ func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) 
 	}
 }
 
-// follow moves the member to the state that a demand calls for.
+// follow starts the transition that a demand calls for. An unneeded proxy leaves the load balancers, and a
+// needed one joins them. A draining proxy that has no replacement becomes Required.
 func (m *member) follow(demand memberDemand) {
 	switch {
 	case demand == memberUnneeded:
@@ -166,7 +174,8 @@ func readyMembers(members []*member) (ready []*proxystate.Proxy) {
 	return ready
 }
 
-// trackOutdone updates outdoneSince, and reports whether one of its delays is still running.
+// trackOutdone records for which addresses a ready peer serves better than m, and since when. It reports
+// whether targetFaultDelay is still running for one of them.
 func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiting bool) {
 	previous := m.outdoneSince
 	m.outdoneSince = map[netip.Addr]time.Time{}
@@ -177,8 +186,9 @@ func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiti
 	return isWaiting
 }
 
-// leaves reports whether a ready member must not get the traffic of one load balancer. wasOut is true if the
-// EndpointSlice says so already.
+// leaves reports whether a ready member must not get the traffic of address a, because a peer serves that
+// address better. The member leaves at once if its own host is at fault, and otherwise after targetFaultDelay.
+// wasOut is true if the EndpointSlice already lists it as not ready.
 func (m *member) leaves(a netip.Addr, wasOut bool, ready []*proxystate.Proxy, now time.Time) bool {
 	if !m.Reported { // A restarting proxy has no verdict yet.
 		return wasOut && slices.ContainsFunc(ready, (*proxystate.Proxy).Serving)

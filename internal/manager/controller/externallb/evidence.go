@@ -36,7 +36,9 @@ type evidence struct {
 	started, synced, allocated, failed, onlyTCP syncEvent
 }
 
-// newEvidence knows the events of k8s.io/cloud-provider, of the AWS, GKE and Hetzner controllers, and of MetalLB.
+// newEvidence finds the latest event of each kind among a Service's events. Kubernetes has no standard way to
+// report that a load balancer has applied a change, so it recognizes the event reasons of
+// k8s.io/cloud-provider, of the AWS, GKE and Hetzner controllers, and of MetalLB.
 func newEvidence(service *corev1.Service, events []corev1.Event) *evidence {
 	e := &evidence{service: service}
 	byReason := map[string]*syncEvent{
@@ -68,7 +70,8 @@ func (e *evidence) version() proxystate.Version {
 	return max(e.started.version, e.synced.version, e.allocated.version, e.failed.version, e.onlyTCP.version)
 }
 
-// failureAfter returns the message of a later failure that no success has followed, or "".
+// failureAfter returns the message of the latest failure event if that is newer than version and than every
+// success event. Otherwise it returns "".
 func (e *evidence) failureAfter(version proxystate.Version) string {
 	if e.failed.version > max(version, e.synced.version, e.allocated.version) {
 		return e.failed.message
@@ -118,7 +121,13 @@ func (e *evidence) brokeByMixing(record serviceRecord) bool {
 	return len(before) > 0 && !kept && mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
 }
 
-// outcome returns the result of the record's trial. Both values are zero while it is open.
+// outcome decides whether the load balancer has accepted the ports on trial, or returns why it refused them.
+// Both results are zero while that is still unknown. elapsed is the age of the trial, and isRetry is true if
+// the load balancer has refused the port before.
+//
+// The Service's status takes precedence over its events. If neither decides, a load balancer with an address
+// counts as accepting the ports: after confirmationTimeout, or after settleTime if it never confirms changes.
+// The exception is a retry or a second protocol on a load balancer that has reported a failure before.
 func (e *evidence) outcome(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
 	t := record.Trial
 	if e.brokeByMixing(record) {

@@ -37,7 +37,9 @@ func (c hourlyCounter) count(namespace string, now time.Time) int {
 	return len(c[namespace])
 }
 
-// admit returns the ports of a namespace that may go on trial, and adds the others to p.withheld.
+// admit applies maxPorts and the hourly limits on trials to the new ports of a namespace. It returns the ports
+// that may go on trial, and adds the others to p.withheld. accepted is the number of ports that the namespace
+// already has in the Service.
 func (p *portPlanner) admit(namespace string, ports []ipam.Port, accepted int, now time.Time) (admitted []ipam.Port) {
 	trials := p.trials.count(namespace, now) - accepted
 	for _, port := range ipam.SortPorts(ports) {
@@ -57,7 +59,8 @@ func (p *portPlanner) admit(namespace string, ports []ipam.Port, accepted int, n
 	return admitted
 }
 
-// countDeletion records that the holders of an Address have given up its Service.
+// countDeletion counts a Service that was deleted within an hour of its creation toward maxShortLived, for the
+// namespace of the Address's first holder.
 func (r *Reconciler) countDeletion(a *v1alpha1.Address, service *corev1.Service) {
 	age := r.Now().Sub(service.CreationTimestamp.Time) //wallclock: skew only shifts a rate limit
 	if len(a.Spec.Holders) == 0 || age >= time.Hour {

@@ -41,7 +41,8 @@ type portPlanner struct {
 	lastNamespace string
 }
 
-// newPortPlanner recovers the refusals from the Addresses.
+// newPortPlanner returns a planner that knows the refused ports in the Addresses, so that a restarted manager
+// does not retry them all at once.
 func newPortPlanner(d *demand, now time.Time) *portPlanner {
 	p := &portPlanner{refused: map[ipam.Port]refusal{}, trials: hourlyCounter{}, trialStart: now}
 	for port, state := range d.published {
@@ -53,7 +54,9 @@ func newPortPlanner(d *demand, now time.Time) *portPlanner {
 	return p
 }
 
-// refuse schedules a trial for each port alone. Ports that failed together need not wait for it.
+// refuse records why ports were refused, and when to retry each in a trial of its own. A port that failed
+// alone waits with exponential backoff. Ports that failed together are due at once, because it is not yet
+// known which of them caused the failure.
 func (p *portPlanner) refuse(ports []ipam.Port, why diagnostic.Problem, now time.Time) {
 	for _, port := range ports {
 		next := refusal{Problem: why, attempts: p.refused[port].attempts, retryAt: now}
@@ -72,7 +75,9 @@ func refusedByCloud(cause string) diagnostic.Problem {
 	}
 }
 
-// plan returns the Service's next record, which has a different Trial pointer if a trial starts or ends.
+// plan returns the Service's next record. It ends the current trial if that has an outcome, removes released
+// ports when that is safe, and starts the next trial. The result has a different Trial pointer if a trial
+// starts or ends.
 func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	maps.DeleteFunc(p.refused, func(port ipam.Port, _ refusal) bool { return d.wanted[port] == "" })
 
@@ -96,7 +101,8 @@ func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now tim
 	return next
 }
 
-// conclude ends the record's trial if it has an outcome.
+// conclude ends the record's trial if the load balancer has accepted or refused its ports, or if one of them
+// is no longer held. Otherwise it returns the record unchanged.
 func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	ports := record.Trial.Ports
 	elapsed := now.Sub(p.trialStart)
@@ -125,8 +131,12 @@ func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now
 	return record
 }
 
-// nextTrial returns nil if no port is due. Namespaces take turns, each with all of its new ports or
-// with one that was refused.
+// nextTrial chooses the ports to add to the Service next, or returns nil if none is due. Namespaces take
+// turns. A trial has all new ports of one namespace or, if it has none, one port that was refused before.
+//
+// A second protocol can break the load balancer for all of its users. Such a port is refused without a trial
+// if namespaces share the load balancer and the pool lacks mixedProtocols, or if that has already happened
+// with the pool's current spec.
 func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, now time.Time) *trial {
 	mayMix := record.MixingFailedAt == 0 || record.MixingFailedAt != d.pool.Generation
 	isShared := len(slices.Compact(slices.Sorted(maps.Values(d.wanted)))) > 1
@@ -206,8 +216,9 @@ func waitingFor(state string) diagnostic.Problem {
 	}
 }
 
-// portStates describes the held ports. A port on trial has no node port, so that it can be removed
-// without waiting for the proxies.
+// portStates returns the state of each held port, for the Addresses' spec.external.ports. It omits the node
+// port of a port on trial. No proxy therefore uses that port, and it can be removed without waiting for the
+// proxies.
 func (p *portPlanner) portStates(d *demand, e *evidence, blocked diagnostic.Problem) map[ipam.Port]v1alpha1.ExternalPort {
 	record := d.currentRecord(e.service)
 	existing := servicePorts(e.service)

@@ -74,7 +74,8 @@ func New(o Options) *Reconciler {
 	}
 }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile syncs the Service of one internal IP address with its Addresses. It does not delete the Service
+// when they are being released, because Release does that once the proxies have stopped serving them.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	address, err := ipam.ParseAddressName(req.Name)
 	if err != nil {
@@ -185,7 +186,8 @@ func (r *Reconciler) plannerOf(d *demand) *portPlanner {
 	return r.planners[d.address]
 }
 
-// readEvidence returns the Service's status even with an error.
+// readEvidence reads the events of a Service, which may be nil. If that fails, it returns the error together
+// with evidence that has only the Service, so that the caller can still publish its status.
 func (r *Reconciler) readEvidence(ctx context.Context, service *corev1.Service) (*evidence, error) {
 	if service == nil {
 		return &evidence{}, nil
@@ -198,7 +200,8 @@ func (r *Reconciler) readEvidence(ctx context.Context, service *corev1.Service) 
 	return newEvidence(service, events.Items), nil
 }
 
-// writeService creates or updates the Service, and stores the result in e.
+// writeService plans the Service's ports, creates or updates it, and stores the result in e.service. If the
+// API server rejects a write that starts a trial, it refuses those ports and repeats the write without them.
 func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portPlanner, e *evidence) error {
 	have := e.service
 	if have != nil && have.DeletionTimestamp != nil {
@@ -226,6 +229,8 @@ func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portP
 	return r.applyRecord(ctx, d, next, e)
 }
 
+// applyRecord creates or updates the Service to match record, and stores the result in e.service. It writes
+// nothing if the record has no ports, because a Service needs at least one.
 func (r *Reconciler) applyRecord(ctx context.Context, d *demand, record serviceRecord, e *evidence) error {
 	next := desiredService(e.service, d, record)
 	switch {

@@ -17,8 +17,10 @@ import (
 // orphanGrace is how long a Service without an Address is kept in a verified hub.
 const orphanGrace = 10 * time.Minute
 
-// Release reports whether an Address that no proxy serves can be freed. The last Address of a Service
-// deletes it and waits, so that the tenant's quota counts the load balancer until the cloud has removed it.
+// Release reports whether an Address that no proxy serves anymore can be freed. Several Addresses can share a
+// Service, one for each port. If all are being released, the one with the lowest name stays until the others
+// are gone. It then deletes the Service and waits for the deletion, so that the tenant's quota counts the load
+// balancer until the cloud has removed it.
 func (r *Reconciler) Release(ctx context.Context, a *v1alpha1.Address) (bool, error) {
 	address, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -71,8 +73,9 @@ func (r *Reconciler) isVerified(pool *v1alpha1.AddressPool) bool {
 	return pool.DeletionTimestamp != nil || !r.Allocator.OutOfSync().NoneReported
 }
 
-// checkOwner returns a problem if the Service is not the allocation's. It deletes that of an earlier
-// allocation, whose clients must not reach the new holder.
+// checkOwner returns a problem if a Service with the expected name exists but was not created for this
+// allocation. If it is left over from an earlier allocation of the address, checkOwner deletes it, because its
+// clients must not reach the new holder. The deletion waits while the hub may be incomplete after a restore.
 func (r *Reconciler) checkOwner(ctx context.Context, d *demand, service *corev1.Service) (diagnostic.Problem, error) {
 	if service != nil && !isManagedService(service) {
 		message := fmt.Sprintf("An unrelated Service %s exists in the hub. Ask the hub administrator to delete it.", service.Name)
@@ -89,8 +92,9 @@ func (r *Reconciler) checkOwner(ctx context.Context, d *demand, service *corev1.
 	return problem, r.deleteService(ctx, service)
 }
 
-// collectOrphan deletes a Service that has no Address. A pool outlives its Services, so a missing pool
-// means that the hub is incomplete.
+// collectOrphan deletes a Service that has had no Address for orphanGrace, or whose pool is being deleted. It
+// keeps the Service while the hub may be incomplete after a restore. A missing AddressPool is a sign of that,
+// because a pool's finalizer waits for its Services.
 func (r *Reconciler) collectOrphan(ctx context.Context, address netip.Addr, service *corev1.Service) (reconcile.Result, error) {
 	if service == nil || !isManagedService(service) {
 		r.forget(address)
@@ -119,6 +123,7 @@ func (r *Reconciler) collectOrphan(ctx context.Context, address netip.Addr, serv
 	return reconcile.Result{RequeueAfter: waitingInterval}, nil
 }
 
+// forget drops the in-memory state of an address that has no Service anymore, and updates its pool's status.
 func (r *Reconciler) forget(address netip.Addr) {
 	r.mu.Lock()
 	pool := r.summaries[address].pool

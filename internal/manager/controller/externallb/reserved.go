@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// discardPort stands in for a reserved port that was a Service's last one.
+// discardPort replaces a reserved port that was a Service's last one, because a Service needs a port.
 const discardPort = 9
 
 // isHostPort reports whether Nodes commonly use a port number.
@@ -44,8 +44,10 @@ func (c *clientChecker) hasNodeAddress(ctx context.Context, service *corev1.Serv
 	return false, nil
 }
 
-// reservePorts keeps the ports that Nodes need out of the Service, which may be nil. Proxies cannot
-// enforce this, because kube-proxy and ServiceLB also capture a Service's ports.
+// reservePorts moves the ports that the hub's Nodes need from d.wanted to d.reserved: the Service's health
+// check port and, if the load balancer uses a Node's address, ports such as SSH. They must stay out of the
+// Service, which may be nil. It is not enough that proxies refuse them, because kube-proxy and the ServiceLB
+// of k3s also capture a Service's ports.
 func (d *demand) reservePorts(service *corev1.Service, hasNodeAddress bool) {
 	d.onNodes = hasNodeAddress || recordOf(service).OnNodes
 	d.reserved = sets.New[ipam.Port]()

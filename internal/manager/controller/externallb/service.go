@@ -24,7 +24,8 @@ const (
 	maxPublicAddresses = 16
 )
 
-// serviceRecord is what the next manager must know about a Service.
+// serviceRecord is the controller's state for one Service. It is stored in an annotation of the Service, so
+// that it survives a restart of the manager.
 type serviceRecord struct {
 	Pool string `json:"pool"`
 	// AddressUID and Holders identify the allocation of a whole address. A restore can change the UID.
@@ -130,6 +131,8 @@ func servicePorts(service *corev1.Service) map[ipam.Port]corev1.ServicePort {
 	return ports
 }
 
+// publicAddresses returns the addresses in the status of a Service, which may be nil, as an Address lists them
+// in spec.public.
 func publicAddresses(service *corev1.Service) (public []v1alpha1.PublicAddress) {
 	if service == nil {
 		return nil

@@ -79,7 +79,8 @@ func (r *Reconciler) requestsForPool(_ context.Context, pool client.Object) (req
 	return requests
 }
 
-// requestsForHolder covers changes of a port's mode, which the Address does not show.
+// requestsForHolder maps a LoadBalancer to the Services of its whole addresses. The mode of a port decides
+// whether it works with the PROXY protocol, and a change of the mode does not change the Address.
 func (r *Reconciler) requestsForHolder(_ context.Context, l client.Object) (requests []reconcile.Request) {
 	for _, e := range r.Allocator.HeldBy(ipam.Ref{Namespace: l.GetNamespace(), Name: l.GetName()}) {
 		if e.External != nil && !e.ByPort() {

@@ -27,6 +27,8 @@ type summary struct {
 	problem     diagnostic.Problem
 }
 
+// summaryOf returns the state of one load balancer for the metric and for its AddressPool's Degraded
+// condition. A port that only waits for the cloud does not make the load balancer degraded.
 func summaryOf(d *demand, e *evidence, ports map[ipam.Port]v1alpha1.ExternalPort, blocked diagnostic.Problem) summary {
 	s := summary{pool: d.pool.Name, state: stateDegraded, problem: blocked}
 	if blocked.Reason != "" {

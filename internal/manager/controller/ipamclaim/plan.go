@@ -58,11 +58,13 @@ func answers(claims []claim) []netip.Addr {
 	return out
 }
 
-// makePlan decides which claims to create and delete. A claim with an unusable answer is not
-// replaced while a request waits for it, because replacements could drain the provider's pool.
+// makePlan decides which claims to create and delete, so that each waiting request has one claim. A claim with
+// an unusable address is not replaced while a request waits for it, because endless replacements could exhaust
+// the provider's pool.
 //
-// A claim that got the address of a Node or Machine stays too, so that the provider does not offer
-// that address again. But another claim is added, or a tenant could stall the pool with one false Node.
+// A claim that got the address of a Node or Machine is kept too, so that the provider does not offer that
+// address again. In this case another claim is added. Otherwise a tenant could stall the pool by reporting a
+// Node with that address.
 func makePlan(s snapshot) plan {
 	var p plan
 	awaited := map[ipam.Family]int{}

@@ -216,7 +216,8 @@ func (r *Reconciler) inferExhaustion(ctx context.Context, namespace string, clai
 	}
 }
 
-// isExhausted returns false if the provider's pool cannot be read, or does not count its addresses.
+// isExhausted reports whether the status of the provider's pool shows no free address. It returns false if
+// that pool cannot be read, or does not count its addresses.
 func (r *Reconciler) isExhausted(ctx context.Context, namespace string, ref v1alpha1.IPAMPoolReference) bool {
 	kind := schema.GroupKind{Group: ref.APIGroup, Kind: ref.Kind}
 	pool, err := contract.Read(ctx, r.Reader, r.Client.RESTMapper(), kind, namespace, ref.Name)
@@ -263,7 +264,9 @@ func since(previous map[types.UID]time.Time, claims []claim, now time.Time) map[
 	return out
 }
 
-// deleteClaims deletes the claims that have been idle for idleDelay, and those in returned.
+// deleteClaims deletes the claims that have been unneeded for idleDelay, and retries the deletion of those in
+// returned. It first withdraws a claim's address from the allocator, and keeps the claim if the allocator
+// refuses.
 func (r *Reconciler) deleteClaims(
 	ctx context.Context, version schema.GroupVersion, pool *v1alpha1.AddressPool, p plan, returned []claim,
 ) error {
@@ -327,7 +330,8 @@ func (r *Reconciler) createClaims(
 	return nil
 }
 
-// hasNoClaims asks the API server, because the cache may lack a claim that was just created.
+// hasNoClaims reports whether all claims of a pool are gone or being deleted. It asks the API server, because
+// the cache may lack a claim that was just created.
 func (r *Reconciler) hasNoClaims(ctx context.Context, version schema.GroupVersion, pool *v1alpha1.AddressPool) (bool, error) {
 	list := newClaimList(version)
 	err := r.Reader.List(ctx, list, client.InNamespace(pool.Spec.IPAM.Namespace), client.MatchingLabels{labelPool: pool.Name})
@@ -341,6 +345,7 @@ func (r *Reconciler) hasNoClaims(ctx context.Context, version schema.GroupVersio
 
 func isNotInstalled(err error) bool { return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) }
 
+// watchProblem explains why the IPAM kinds cannot be watched, for the AddressPool's Ready condition.
 func watchProblem(err error) diagnostic.Problem {
 	switch {
 	case isNotInstalled(err):

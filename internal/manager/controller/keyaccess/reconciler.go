@@ -1,5 +1,7 @@
 // Package keyaccess lets each proxy read the TLS keys and password hashes of its own pool only. It keeps
 // one RoleBinding in each namespace, whose subjects are the proxies that may serve the namespace's Routes.
+//
+// Start at Reconciler.Reconcile.
 package keyaccess
 
 import (
@@ -55,8 +57,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// poolsOf returns the proxy pools that may serve a namespace's Routes. A Tenant's pools get access before
-// it has any, so that its first certificate does not wait for the manager.
+// poolsOf returns the proxy pools that may serve a namespace's Routes. For a Tenant, these are the pools of
+// all classes that it may use, even before it has a Route, so that its first certificate does not wait for the
+// manager. Without a Tenant, or while it is being deleted, only the classes of existing Routes count.
 func (r *Reconciler) poolsOf(ctx context.Context, namespace string) (sets.Set[string], error) {
 	tenant, err := kube.TenantOf(ctx, r.Client, namespace)
 	if err != nil {
@@ -96,7 +99,9 @@ func (r *Reconciler) routeClasses(ctx context.Context, namespace string) (sets.S
 	return classes, nil
 }
 
-// subjectsOf returns the sorted identities of the proxies in some pools. See proxy-identity.yaml.
+// subjectsOf returns the sorted RBAC subjects of the proxies in the given pools. Proxy Pods in the hub share
+// one ServiceAccount. Any other proxy authenticates as a ServiceAccount or user of its own; see
+// proxy-identity.yaml.
 func subjectsOf(proxies []v1alpha1.Proxy, pools sets.Set[string]) []rbacv1.Subject {
 	subjects := sets.New[rbacv1.Subject]()
 	for p := range tenancy.Items(proxies) {

@@ -3,4 +3,6 @@
 //
 // Changes to existing LoadBalancers are processed one at a time in each namespace, so that one
 // tenant cannot delay the others.
+//
+// Start at Reconciler.Reconcile. The backends are in internal/manager/backend.
 package loadbalancer

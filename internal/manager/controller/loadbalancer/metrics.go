@@ -34,6 +34,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return m
 }
 
+// state counts a LoadBalancer under the current reason of its Ready condition instead of the previous one.
 func (m *Metrics) state(r ipam.Ref, reason string) {
 	if m == nil {
 		return

@@ -60,7 +60,8 @@ func New(o Options) *Reconciler {
 // Enqueue schedules a reconcile of a LoadBalancer.
 func (r *Reconciler) Enqueue(ref ipam.Ref) { r.Queue.Add(ref.Namespace, ref.Name) }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile validates one LoadBalancer, finds its targets, runs its backend and writes its status. For a
+// deleted LoadBalancer, it has every backend free its resources.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	ref := ipam.Ref{Namespace: req.Namespace, Name: req.Name}
 	l := &clusterv1.LoadBalancer{}
@@ -131,6 +132,9 @@ func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile
 	return reconcile.Result{RequeueAfter: status.RequeueAfter}, r.writeStatus(ctx, in, status)
 }
 
+// writeStatus writes the status that a backend has computed, unless the backend asks to skip or postpone the
+// write. It then updates the metrics, and emits events if an address or the reason of the Ready condition has
+// changed.
 func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, status backend.Status) error {
 	if status.Unchanged {
 		return nil

@@ -38,8 +38,13 @@ func hashRules(rules []v1alpha1.RouteRule) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// agree chooses the rules. previous is status.agreedRules. entitled is the number of members to which
-// the hub administrator has given a share, whether or not they are candidates.
+// agree chooses which rules to serve when members may have different ones. previous is status.agreedRules.
+// entitled is the number of members to which the hub administrator has given a share, whether or not they are
+// candidates.
+//
+// Only candidates with a weight above 0 vote. If they all have the same rules, those are served. Otherwise the
+// previously agreed rules stay while a voter has them, and chooseByWeight decides if none does. Rules become
+// the agreed ones only if all entitled members, or members of several Tenants, have them.
 func agree(previous string, candidates []candidate, entitled int) agreement {
 	voters := slices.DeleteFunc(slices.Clone(candidates), func(c candidate) bool { return c.weight() == 0 })
 	hashes := sets.New[string]()
@@ -70,8 +75,8 @@ func agree(previous string, candidates []candidate, entitled int) agreement {
 	return agreement{}
 }
 
-// chooseByWeight chooses among members of which none has agreed rules. The hub administrator's priorities
-// and weights decide, and then the order of spec.members.
+// chooseByWeight chooses the rules when the voters differ and none has the agreed rules. Among the voters with
+// the best priority, the rules with the highest total weight win. The order of spec.members breaks a tie.
 func chooseByWeight(voters []candidate) agreement {
 	best := slices.MinFunc(voters, func(a, b candidate) int { return cmp.Compare(a.priority(), b.priority()) }).priority()
 	weights := map[string]int32{}

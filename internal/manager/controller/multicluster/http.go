@@ -25,7 +25,9 @@ const (
 	weightScale = 1000
 )
 
-// planRoute merges the rules of the members that agree. It also returns the value for status.agreedRules.
+// planRoute returns the Route for an HTTP MultiClusterService, and the value for status.agreedRules. The Route
+// has one set of rules, each of which splits its requests among the members that have those rules. It sets the
+// problem of every other member.
 func planRoute(in inputs, members []*member) (route *v1alpha1.Route, agreedRules string) {
 	s := in.service
 	out := &v1alpha1.Route{ObjectMeta: objectMeta(s, s.Name, nil), Spec: v1alpha1.RouteSpec{
@@ -78,8 +80,12 @@ func withoutBackends(r v1alpha1.RouteRule) v1alpha1.RouteRule {
 	return r
 }
 
-// rules returns the Route of m and the rules of the selected host. ours is the LoadBalancer of the
-// MultiClusterService, or nil.
+// rules returns the Route of m and the rules of the selected host, or why they cannot be shared. ours is the
+// LoadBalancer of the MultiClusterService, or nil.
+//
+// Most of its checks keep the shared Route from bypassing a restriction of the member, such as a password or
+// source ranges. For the same reason, the rules redirect to HTTPS if the member does not serve the host over
+// plain HTTP.
 func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route, []v1alpha1.RouteRule, *diagnostic.Problem) {
 	route, problem := find(m, m.from.routes, func(r *v1alpha1.Route) string { return r.Spec.ClassName })
 	if problem != nil {

@@ -55,6 +55,7 @@ type plan struct {
 	members []*member
 }
 
+// member is an entry of spec.members, with the objects of its Tenant and the result of planning for it.
 type member struct {
 	v1alpha1.Member
 	service *v1alpha1.MultiClusterService
@@ -72,6 +73,8 @@ func (m *member) String() string {
 	return fmt.Sprintf("%s %s/%s of Tenant %s", m.Kind, m.Namespace, m.Name, m.Tenant)
 }
 
+// newPlan computes the objects for a MultiClusterService. A member that cannot be served gets a problem and is
+// left out, without affecting the other members.
 func newPlan(in inputs) plan {
 	var p plan
 	for _, spec := range in.service.Spec.Members {
@@ -87,6 +90,7 @@ func newPlan(in inputs) plan {
 	return p
 }
 
+// checkTenant returns a problem if the member's Tenant is missing, is suspended or may not use the class.
 func (m *member) checkTenant() *diagnostic.Problem {
 	switch class := m.service.Spec.ClassName; {
 	case m.from == nil:
@@ -126,6 +130,8 @@ func (m *member) restricted(format string, args ...any) *diagnostic.Problem {
 	return diagnostic.Problemf(v1alpha1.ReasonMemberRestricted, "%s %s", m, fmt.Sprintf(format, args...))
 }
 
+// planLoadBalancer returns the LoadBalancer for a layer 4 MultiClusterService. Each port has one weighted
+// backend for each usable member. It sets the problem of the other members.
 func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 	s := in.service.Spec.Layer4
 	out := &clusterv1.LoadBalancer{ObjectMeta: objectMeta(in.service, in.service.Name, nil), Spec: clusterv1.LoadBalancerSpec{
@@ -135,7 +141,8 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 	if len(s.IPFamilies) == 2 || len(s.Addresses) == 2 {
 		out.Spec.IPFamilyPolicy = clusterv1.RequireDualStack
 	}
-	// The manager fills in the addresses that it allocated.
+	// The manager writes the addresses that it has allocated to the LoadBalancer's spec.addresses. Keep those
+	// that still fit the request, so that an update does not change them.
 	if current := named(in.system.balancers, out.Name); current != nil {
 		pinned := slices.DeleteFunc(slices.Clone(current.Spec.Addresses), func(a string) bool {
 			return !slices.Contains(s.Addresses, a) && len(s.IPFamilies)+len(s.Addresses) > 0 &&
@@ -161,7 +168,8 @@ func planLoadBalancer(in inputs, members []*member) *clusterv1.LoadBalancer {
 	return out
 }
 
-// addService adds m to each port of to, unless it returns a problem.
+// addService adds m as a backend to each port of the LoadBalancer to. If the member's Service is incompatible,
+// or restricts its clients more than to does, it adds nothing and returns the problem.
 func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) *diagnostic.Problem {
 	l, problem := find(m, m.from.balancers, func(l *clusterv1.LoadBalancer) string { return l.Spec.ClassName })
 	if problem != nil {
@@ -200,9 +208,12 @@ func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBala
 	return nil
 }
 
-// copyGroups adds copies of the selected TargetGroups to m.groups, and returns their selector. own is
-// the health check of the member's LoadBalancer, or nil. Each port has its own copies, because a
-// TargetGroup reports only one health status for a target. The ports of a Service all use 0.
+// copyGroups adds copies of the member's selected TargetGroups to m.groups, and returns the selector for the
+// copies. They are needed because the generated LoadBalancer or Route selects only TargetGroups in its own
+// namespace. own is the health check of the member's LoadBalancer, or nil.
+//
+// Each value of port gets separate copies, because a TargetGroup reports only one health status for a target.
+// Callers pass 0 for all ports of a Service.
 func (m *member) copyGroups(selector labels.Selector, port int32, tcp bool, own *clusterv1.HealthCheck) map[string]string {
 	set := digest(m.service.Name, m.MemberReference, selector, port, tcp)
 	for _, g := range m.from.groups {

@@ -6,6 +6,10 @@
 //
 // Proxies fail over between the backends from their own health checks. The garbage collector deletes
 // the generated objects with their owner.
+//
+// A MultiClusterService serves one address or set of hostnames from several tenant clusters. Its members are
+// the objects in those clusters that share the traffic. Start at Reconciler.Reconcile, and at newPlan for the
+// decisions.
 package multicluster
 
 import (
@@ -118,6 +122,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, cmp.Or(err, statusErr)
 }
 
+// read reads the class of a MultiClusterService, and the objects in the system namespace and in the namespaces
+// of its members' Tenants.
 func (r *Reconciler) read(ctx context.Context, s *v1alpha1.MultiClusterService) (in inputs, err error) {
 	in = inputs{service: s, class: &v1alpha1.LoadBalancerClass{}, tenants: map[string]*namespace{}}
 	if err := r.Client.Get(ctx, client.ObjectKey{Name: s.Spec.ClassName}, in.class); apierrors.IsNotFound(err) {
@@ -158,6 +164,8 @@ func (r *Reconciler) tenantInEffect(ctx context.Context, name string) (*v1alpha1
 	return owner, nil
 }
 
+// readNamespace reads the cached objects of a hub namespace, and computes which targets fit the quota of
+// tenant, which can be nil.
 func (r *Reconciler) readNamespace(ctx context.Context, name string, tenant *v1alpha1.Tenant) (*namespace, error) {
 	balancers, routes, groups := &clusterv1.LoadBalancerList{}, &v1alpha1.RouteList{}, &v1alpha1.TargetGroupList{}
 	for _, list := range []client.ObjectList{balancers, routes, groups} {
@@ -177,7 +185,9 @@ func (r *Reconciler) readNamespace(ctx context.Context, name string, tenant *v1a
 
 func byName[T client.Object](a, b T) int { return cmp.Compare(a.GetName(), b.GetName()) }
 
-// write applies a plan. It continues after errors, because any write may remove a member.
+// write applies a plan, and returns the state of the generated LoadBalancer or Route. It continues after
+// errors, because any of the writes may be the one that stops the traffic to a removed member. It deletes
+// obsolete objects only when it no longer waits for the proxies.
 func (r *Reconciler) write(ctx context.Context, in inputs, p plan) (o observation, _ error) {
 	name, system := in.service.Name, in.system
 	keep := map[client.Object]bool{}

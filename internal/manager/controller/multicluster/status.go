@@ -26,7 +26,8 @@ func waiting() *diagnostic.Problem {
 	return diagnostic.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for the proxies to apply the change")
 }
 
-// observe reads the conditions of a generated object. served is the type of the one that must be true.
+// observe converts the conditions of the generated LoadBalancer or Route to an observation. served is the
+// condition type that must be true for the current generation: Ready or Programmed.
 func observe(all []metav1.Condition, served string, generation int64) (o observation) {
 	switch c := conditions.Current(all, served, generation); {
 	case c == nil:
@@ -65,6 +66,8 @@ func (m *member) health(current []*v1alpha1.TargetGroup) *diagnostic.Problem {
 	return problem
 }
 
+// status returns the status of the MultiClusterService. It is Ready if the generated object is served and a
+// healthy member has a weight above 0. It is Degraded if any member or the generated object has a problem.
 func (p plan) status(in inputs, o observation) v1alpha1.MultiClusterServiceStatus {
 	old := in.service.Status.DeepCopy()
 	s := v1alpha1.MultiClusterServiceStatus{Addresses: o.addresses, AgreedRules: p.agreedRules, Conditions: old.Conditions}
@@ -82,7 +85,8 @@ func (p plan) status(in inputs, o observation) v1alpha1.MultiClusterServiceStatu
 		if i := slices.IndexFunc(old.Members, func(o v1alpha1.MemberStatus) bool { return o.MemberReference == m.MemberReference }); i >= 0 {
 			status = old.Members[i]
 		}
-		if set(&status.Conditions, v1alpha1.ConditionAccepted, problem, clusterv1.ReasonAccepted); problem == nil {
+		set(&status.Conditions, v1alpha1.ConditionAccepted, problem, clusterv1.ReasonAccepted)
+		if problem == nil {
 			problem = m.health(in.system.groups)
 			set(&status.Conditions, v1alpha1.ConditionHealthy, problem, clusterv1.ReasonAsExpected)
 		} else {

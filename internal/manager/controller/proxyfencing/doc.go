@@ -10,4 +10,6 @@
 //   - No AddressPool that its pool serves has spec.restoring set.
 //
 // It removes its own fence when the proxy runs on a Node with the same name again.
+//
+// Start at Reconciler.Reconcile.
 package proxyfencing

@@ -123,7 +123,8 @@ func hasReturned(p *proxystate.Proxy) bool {
 	return p.OutOfService && p.Live && p.Renewed && p.Reported && p.HubChanged == ""
 }
 
-// liftFence returns a proxy to service once it runs on a Node with its name again.
+// liftFence removes the fence that this controller set when a proxy's Node was deleted. It waits until a Node
+// with that name exists again, and the proxy is running and has confirmed the fence.
 func (r *Reconciler) liftFence(ctx context.Context, p *v1alpha1.Proxy) (reconcile.Result, error) {
 	returned := func(v *proxystate.Proxy) bool { return v.Name == p.Name && hasReturned(v) }
 	// A proxy may serve reallocated addresses until it has seen the fence. It then withdraws its acknowledgements.

@@ -1,5 +1,7 @@
 // Package proxyhealth reports what a proxy cannot report itself. It marks the status of an
 // unreachable Proxy as unknown, as Kubernetes does for a Node, and exports each proxy's fault as a metric.
+//
+// Start at Reconciler.Reconcile.
 package proxyhealth
 
 import (
@@ -93,8 +95,9 @@ func claimsToServe(p *v1alpha1.Proxy) bool {
 	return ready.Status != metav1.ConditionUnknown && ready.Reason != reasonFenced
 }
 
-// unreachablePatch removes the counts instead of setting them to 0, because a proxy that has only
-// lost the hub keeps serving. It keeps the acknowledgements, and the fields that peers need.
+// unreachablePatch returns a merge patch that sets the Ready condition of a Proxy to Unknown. It removes the
+// counts in the status instead of setting them to 0, because a proxy that has only lost the hub keeps serving.
+// It keeps the acknowledgements, and the fields that peers need.
 func unreachablePatch(p *v1alpha1.Proxy) ([]byte, error) {
 	list := slices.Clone(p.Status.Conditions)
 	meta.RemoveStatusCondition(&list, v1alpha1.ConditionAnnouncing)

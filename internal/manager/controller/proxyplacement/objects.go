@@ -49,7 +49,9 @@ func (o *objects) omitOtherPools(pool string) {
 	}
 }
 
-// input omits ineligible Nodes. They keep their labels, so that no surplus proxy starts when they return.
+// input returns the input for placement.Plan. It omits the Nodes that are not eligible for the DaemonSet.
+// Their labels therefore stay as they are, so that no surplus proxy starts when such a Node becomes eligible
+// again.
 func (o *objects) input(set *appsv1.DaemonSet, limit int) placement.Input {
 	proxies := map[string]placement.Proxy{}
 	for i := range o.proxies.Items {
@@ -66,6 +68,8 @@ func (o *objects) input(set *appsv1.DaemonSet, limit int) placement.Input {
 	return in
 }
 
+// relays reports whether a proxy pool relays the packets of older connections to the proxy that has them. That
+// requires kernel support on all of its proxies in service, and a ProxyPool that does not disable it.
 func (o *objects) relays(proxyPool string) bool {
 	for _, proxy := range o.proxies.Items {
 		inService := proxy.Spec.Fenced == nil && proxy.Status.Phase != v1alpha1.ProxyDecommissioned
@@ -87,7 +91,9 @@ func (o *objects) isExternal(addressPool string) bool {
 	})
 }
 
-// addNetwork records how traffic reaches a proxy pool.
+// addNetwork records in the input how traffic reaches a proxy pool: through external load balancers, by BGP,
+// or by ARP or NDP on certain subnets. It sets KeepProxies if traffic cannot safely move away from a proxy,
+// for example because clients connect to the host's own address.
 func (o *objects) addNetwork(in *placement.Input, proxyPool string) {
 	var layer2Pools []string
 	for _, class := range o.classes.Items {

@@ -65,8 +65,9 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return result, errors.Join(errs...)
 }
 
-// expireDrains marks the proxies in nodes as drained once drainTimeout has passed since their handover.
-// A stray packet ends the phase HandedOver for a moment, but does not restart the wait.
+// expireDrains marks the proxies in nodes as drained once drainTimeout has passed since they handed over their
+// traffic, so that long-lived connections cannot keep a surplus proxy forever. A stray packet takes a proxy
+// out of the phase HandedOver for a moment, but does not restart the wait.
 func (r *reconciler) expireDrains(nodes []placement.Node, now time.Time) {
 	deadlines := map[string]time.Time{}
 	for i, node := range nodes {
@@ -87,6 +88,8 @@ func (r *reconciler) expireDrains(nodes []placement.Node, now time.Time) {
 	r.deadlines = deadlines
 }
 
+// warnIfLimitIsIgnored records an event on the DaemonSet if more proxies run than the limit allows, because
+// the network setup does not let the manager remove any safely.
 func (r *reconciler) warnIfLimitIsIgnored(set *appsv1.DaemonSet, in placement.Input) {
 	running := 0
 	for _, node := range in.Nodes {
@@ -128,6 +131,7 @@ func eventReason(state placement.State) string {
 	}
 }
 
+// setState writes the placement label of a Node. An active Node has no label.
 func (r *reconciler) setState(ctx context.Context, node *corev1.Node, state placement.State) error {
 	patch := client.MergeFromWithOptions(node.DeepCopy(), client.MergeFromWithOptimisticLock{})
 	if state == placement.Active {
@@ -142,6 +146,7 @@ func (r *reconciler) setState(ctx context.Context, node *corev1.Node, state plac
 	return nil
 }
 
+// removeLabels removes the placement label from all Nodes after the DaemonSet has been deleted.
 func (r *reconciler) removeLabels(ctx context.Context, hub *objects) error {
 	var errs []error
 	for _, node := range hub.nodes {

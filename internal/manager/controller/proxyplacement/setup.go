@@ -1,5 +1,6 @@
-// Package proxyplacement limits the number of Nodes on which the hub's DaemonSet runs proxies.
-// It applies the decisions of package placement.
+// Package proxyplacement limits the number of Nodes on which the hub's DaemonSet runs proxies, so that a large
+// hub does not need a proxy on every Node. Package placement decides which proxies are active, draining or on
+// standby, and this package writes that state to a label of each Node. Start at reconciler.Reconcile.
 package proxyplacement
 
 import (

@@ -3,6 +3,8 @@
 //
 // Proxies read only the spec of a ProxyPool, and do not acknowledge it, so a status write has no
 // effect on them.
+//
+// Start at setStatus.
 package proxypool
 
 import (

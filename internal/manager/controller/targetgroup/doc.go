@@ -11,4 +11,6 @@
 // has applied the target's latest change and finds it healthy. This matches the LoadBalancer's
 // status. If the LoadBalancer uses a backend other than the proxies, only the LoadBalancer's status
 // reports when a target is drained.
+//
+// Start at Reconciler.Reconcile, and at targetStatus for the state of one target.
 package targetgroup

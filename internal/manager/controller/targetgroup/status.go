@@ -46,6 +46,9 @@ type statusInputs struct {
 	now     metav1.Time
 }
 
+// buildStatus computes a TargetGroup's status: the targets that are not active, the targets within the
+// Tenant's quota, and the conditions Accepted and Healthy. A target keeps its timestamp while its state is
+// unchanged.
 func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	s := *f.group.Status.DeepCopy()
 	old := map[string]v1alpha1.TargetStatus{}
@@ -111,8 +114,9 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	return s
 }
 
-// firstSeen returns the value of status.firstSeen. A Tenant cannot reserve addresses that it may not
-// use.
+// firstSeen returns the value of status.firstSeen, which records since when the group has listed each address.
+// If two Tenants list the same address, the earlier one keeps it. The result omits addresses outside the
+// Tenant's ranges or quota, so that a Tenant cannot reserve an address that it may not use.
 func firstSeen(f statusInputs) map[string]int64 {
 	out, allowed := map[string]int64{}, translate.TargetFilter(f.tenant)
 	for i := range f.group.Spec.Targets {
@@ -212,6 +216,8 @@ func whyForbidden(f statusInputs, t *v1alpha1.Target) string {
 	return ""
 }
 
+// entries returns what proxy p reports about target t of group g. There can be several entries, for example
+// for different health checks.
 func entries(p *proxystate.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {
 	r := p.Reports[g.Namespace]
 	if r == nil {

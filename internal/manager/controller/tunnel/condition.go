@@ -53,6 +53,9 @@ func isActive(p *proxystate.Proxy) bool {
 	return p.Live && !p.OutOfService && (p.Reported || p.Restarting || p.Frozen())
 }
 
+// evaluate returns the state of a Tenant's tunnel on one proxy. It is False if the proxy cannot offer a tunnel
+// or no connector answers it, Unknown while its report is incomplete, and True if at least one connector
+// answers.
 func (v poolView) evaluate(t *v1alpha1.Tenant, version proxystate.Version, p *proxystate.Proxy) metav1.Condition {
 	const unavailable = v1alpha1.ReasonTunnelUnavailable
 	waiting := unknown(fmt.Sprintf("Proxy %s has not reported on the tunnel yet.", p.Name))
@@ -120,6 +123,7 @@ func endpointsOf(peer v1alpha1.TunnelPeer) string {
 	return peer.HostEndpoint + " or " + peer.Endpoint
 }
 
+// whyNoEndpoint explains why the class lists no endpoint at which connectors can reach proxy p.
 func (v poolView) whyNoEndpoint(p *proxystate.Proxy) string {
 	if len(p.Addresses)+len(p.Links) == 0 {
 		return fmt.Sprintf("proxy %s has no host address. Ask the hub administrator to set its --address or --tunnel-endpoint.", p.Name)
@@ -131,6 +135,7 @@ func (v poolView) whyNoEndpoint(p *proxystate.Proxy) string {
 		"If this lasts, ask the hub administrator to check the class's AddressPools, or to set --tunnel-endpoint.", p.Name)
 }
 
+// severity ranks TunnelConnected conditions, from 0 for a fully connected tunnel to 3 for one that is down.
 func severity(c metav1.Condition) int {
 	switch {
 	case c.Status == metav1.ConditionFalse:

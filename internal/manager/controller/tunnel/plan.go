@@ -59,8 +59,10 @@ func hostOf(p *v1alpha1.Proxy) host {
 	return h
 }
 
-// endpointBeside returns the endpoint on the host that connectors most likely reach if they reach an entry, or "".
-// It prefers the entry's subnet, and then its IP family. Connectors fall back to the entry if this one is silent.
+// endpointBeside returns a WireGuard endpoint on the host's own address, or "" if there is none. Connectors
+// prefer it to entry, the proxy's endpoint on the entry LoadBalancer, and fall back to entry if the host does
+// not answer. To pick an address that they can probably reach, it prefers the entry's subnet, and then its IP
+// family.
 func (h host) endpointBeside(entry string) string {
 	if entry == "" || len(h.addresses) == 0 {
 		return ""
@@ -101,6 +103,8 @@ type plan struct {
 	groups  map[string]*v1alpha1.TargetGroup
 }
 
+// newPlan computes the hub's end of all tunnels. For each proxy pool that a Tenant with a tunnel may use, it
+// plans the entry LoadBalancer with its TargetGroups, and the list of proxies for the classes' status.tunnel.
 func newPlan(in *inputs) plan {
 	p := plan{map[string]*v1alpha1.ClassTunnel{}, map[string]*clusterv1.LoadBalancer{}, map[string]*v1alpha1.TargetGroup{}}
 	byPool := map[string][]*v1alpha1.LoadBalancerClass{}
@@ -139,6 +143,7 @@ func newPlan(in *inputs) plan {
 	return p
 }
 
+// previousPeers returns the proxies that the classes' status currently lists, by name.
 func (in *inputs) previousPeers() map[string]v1alpha1.TunnelPeer {
 	peers := map[string]v1alpha1.TunnelPeer{}
 	for _, class := range in.classes {
@@ -152,7 +157,9 @@ func (in *inputs) previousPeers() map[string]v1alpha1.TunnelPeer {
 	return peers
 }
 
-// proxyAddresses keeps the published addresses. New ones derive from the name, so that they survive a lost status.
+// proxyAddresses gives each proxy a unique address inside the tunnels, from the first block of the alias
+// range. A proxy keeps its published address. The search for a new one starts at a hash of the proxy's name,
+// so that a proxy usually gets the same address again if the status is lost.
 func (in *inputs) proxyAddresses(previous map[string]v1alpha1.TunnelPeer) map[string]netip.Addr {
 	block := tunneladdr.BlockOf(in.aliasRange.Addr())
 	addresses, taken := map[string]netip.Addr{}, sets.New[netip.Addr]()
@@ -202,7 +209,10 @@ func (in *inputs) addressPoolsOf(class *v1alpha1.LoadBalancerClass) (pools []*v1
 	return pools
 }
 
-// addEntry adds the objects through which connectors reach a pool, and returns the endpoints that exist, by proxy.
+// addEntry adds a proxy pool's entry LoadBalancer and its TargetGroups to the plan. The entry has a UDP port
+// for each proxy that has no endpoint of its own. The result maps proxy names to the endpoints that are
+// already allocated. If the first AddressPool of the entry's class has proxyHosts, no entry is needed, and the
+// result holds the hosts' endpoints.
 func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancerClass, hosts []host) map[string]string {
 	current := cmp.Or(in.entries[entryName(pool)], &clusterv1.LoadBalancer{})
 	class := in.entryClass(current.Spec.ClassName, classes)
@@ -247,7 +257,9 @@ func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancer
 	return endpoints
 }
 
-// hostEndpoints is for a class whose clients connect to the proxy hosts, so that connectors can too.
+// hostEndpoints returns each proxy's endpoint on its own host, for a class whose clients connect directly to
+// the proxy hosts. With NAT mappings, it uses the host's public address. While those are invalid, it keeps the
+// previous endpoints.
 func hostEndpoints(hosts []host, nat ipam.NAT, previous map[string]v1alpha1.TunnelPeer) map[string]string {
 	endpoints := map[string]string{}
 	for _, h := range hosts {
@@ -269,8 +281,9 @@ func hostEndpoints(hosts []host, nat ipam.NAT, previous map[string]v1alpha1.Tunn
 	return endpoints
 }
 
-// firstPort skips WireGuard's own port if the entry could occupy it on a proxy's host. Some external load
-// balancers listen on the addresses of Nodes.
+// firstPort returns the lowest port number for an entry. It skips the port on which the proxies' WireGuard
+// listens if the entry could occupy that port on a proxy's host. That can happen with the builtin data plane,
+// and with external load balancers, some of which listen on the addresses of Nodes.
 func firstPort(pools []*v1alpha1.AddressPool, hosts []host) int32 {
 	if slices.ContainsFunc(pools, func(p *v1alpha1.AddressPool) bool { return p.Spec.ExternalLoadBalancer != nil }) ||
 		slices.ContainsFunc(hosts, func(h host) bool { return h.bindsSockets }) {
@@ -303,6 +316,7 @@ func newEntry(
 	return entry
 }
 
+// newGroup returns the TargetGroup behind one port of an entry. Its only target is the proxy's host.
 func newGroup(h host, port string) *v1alpha1.TargetGroup {
 	target := v1alpha1.Target{Name: h.name, UID: port, State: v1alpha1.TargetServing, Weight: new(int32(1)), Ready: new(true)}
 	for _, inFamily := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {

@@ -24,7 +24,7 @@ type poolReconciler struct {
 	reader client.Reader
 }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile plans and writes the entries and the classes' status.tunnel for all proxy pools at once.
 func (r *poolReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (result reconcile.Result, err error) {
 	in, groups, err := r.read(ctx)
 	if err != nil {
@@ -56,6 +56,7 @@ func (r *poolReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (re
 	return result, nil
 }
 
+// read returns the inputs for newPlan, and the existing TargetGroups of the entries by name.
 func (r *poolReconciler) read(ctx context.Context) (*inputs, map[string]*v1alpha1.TargetGroup, error) {
 	var (
 		tenants v1alpha1.TenantList
@@ -99,7 +100,10 @@ func (r *poolReconciler) read(ctx context.Context) (*inputs, map[string]*v1alpha
 	return in, byName(tenancy.Items(groups.Items)), nil
 }
 
-// keepUsed keeps entries in the classes and pools whose deletion is blocked anyway, so that a mistake stops no traffic.
+// keepUsed removes the classes and AddressPools that other LoadBalancers still use from in.retiredClasses and
+// in.retiredPools. An entry normally leaves a class or pool that is being deleted, so that the deletion can
+// finish. If the deletion is blocked anyway, the entry stays, so that a mistaken deletion does not interrupt
+// the tunnels.
 func (r *poolReconciler) keepUsed(ctx context.Context, in *inputs) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

@@ -37,7 +37,8 @@ type blockOwner struct {
 	released time.Time
 }
 
-// newRegistry sorts tenants by age. If a restore has left duplicates, the oldest Tenant wins, as on the proxies.
+// newRegistry returns a registry with the blocks and keys in the Tenants' status. If a restore has left
+// duplicates, the oldest Tenant wins, as on the proxies. It sorts tenants in place.
 func newRegistry(aliasRange netip.Prefix, tenants []*v1alpha1.Tenant) *registry {
 	r := &registry{
 		aliasRange: aliasRange,
@@ -55,6 +56,9 @@ func newRegistry(aliasRange netip.Prefix, tenants []*v1alpha1.Tenant) *registry 
 	return r
 }
 
+// claimBlock assigns a block to a Tenant, and reports whether that was possible. It refuses a block outside
+// the alias range, the first block, which holds the proxies' addresses, and a block that another Tenant uses
+// or released less than quarantine ago.
 func (r *registry) claimBlock(tenant types.UID, block netip.Prefix, now time.Time) bool {
 	if !r.aliasRange.Contains(block.Addr()) || block.Addr() == r.aliasRange.Addr() {
 		return false
@@ -114,6 +118,8 @@ func (r *registry) canClaim(tenant types.UID, connectors []v1alpha1.TunnelConnec
 	})
 }
 
+// claimKeys assigns the connectors' keys to a Tenant. If another Tenant has one of them, it assigns none and
+// returns false.
 func (r *registry) claimKeys(tenant types.UID, connectors []v1alpha1.TunnelConnector) bool {
 	if !r.canClaim(tenant, connectors, nil) {
 		return false

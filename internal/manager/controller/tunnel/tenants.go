@@ -62,7 +62,7 @@ type tenantReconciler struct {
 	states   map[string]*tenantState
 	// names maps the namespaces of the Tenants in states to their names, for the watches.
 	names sync.Map
-	// proxies belongs to proxiesChanged.
+	// proxies is the state at the last call of proxiesChanged. No other method may use it.
 	proxies []proxyState
 }
 
@@ -94,6 +94,8 @@ type proxyState struct {
 	status                   *v1alpha1.ProxyTunnel
 }
 
+// proxiesChanged enqueues the Tenants whose tunnel reports have changed. It enqueues all Tenants with a tunnel
+// if a proxy has changed in a way that affects them all.
 func (r *tenantReconciler) proxiesChanged(c proxytracker.Change) {
 	for _, namespace := range c.Tunnels {
 		r.enqueueNamespace(namespace)
@@ -121,7 +123,8 @@ func (r *tenantReconciler) enqueueAll() {
 	}
 }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile publishes the alias block and connector keys of one Tenant and reports whether its tunnel is
+// connected, or removes both once the tunnel is no longer needed.
 func (r *tenantReconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -173,7 +176,8 @@ func (r *tenantReconciler) Reconcile(ctx context.Context, req reconcile.Request)
 	return reconcile.Result{RequeueAfter: recheckInterval}, nil
 }
 
-// loadRegistry bypasses the cache, which may lack the last writes of the previous leader.
+// loadRegistry builds the registry on first use. It reads the Tenants from the API server, because the cache
+// may lack the last writes of the previous leader.
 func (r *tenantReconciler) loadRegistry(ctx context.Context) error {
 	if r.registry != nil {
 		return nil
@@ -217,6 +221,8 @@ func (r *tenantReconciler) forget(name string) {
 	}
 }
 
+// needsTunnel reports whether a Tenant must have a tunnel. After spec.tunnel is turned off, the tunnel stays
+// until no TargetGroup uses it and its connections have had time to drain.
 func (r *tenantReconciler) needsTunnel(ctx context.Context, t *v1alpha1.Tenant, state *tenantState) (bool, error) {
 	if t.Spec.Tunnel || !t.InEffect() {
 		state.unusedSince = time.Time{}
@@ -238,8 +244,9 @@ func (r *tenantReconciler) needsTunnel(ctx context.Context, t *v1alpha1.Tenant, 
 	return state.isDraining(t, pools, balancers.Items, time.Now()), nil
 }
 
-// isDraining reports whether a tunnel without targets may still carry connections. Proxies do not report
-// those of removed targets, so it waits for the longest drain timeout.
+// isDraining reports whether a tunnel without targets may still carry connections. Proxies do not report the
+// connections of removed targets, so it waits for the longest drain timeout of the Tenant's LoadBalancers and
+// Routes.
 func (s *tenantState) isDraining(t *v1alpha1.Tenant, pools []poolView, balancers []clusterv1.LoadBalancer, now time.Time) bool {
 	if s.unusedSince.IsZero() {
 		s.unusedSince = now
@@ -255,6 +262,7 @@ func (s *tenantState) isDraining(t *v1alpha1.Tenant, pools []poolView, balancers
 	return len(connectorsOf(t)) > 0 && now.Sub(s.unusedSince) < longest+drainMargin
 }
 
+// remove clears the tunnel from a Tenant's status, and then releases its block and keys.
 func (r *tenantReconciler) remove(ctx context.Context, t *v1alpha1.Tenant) error {
 	next := t.DeepCopy()
 	next.Status.Tunnel, next.Status.TunnelConnectedClasses = nil, nil
@@ -301,7 +309,9 @@ func (r *tenantReconciler) update(ctx context.Context, t *v1alpha1.Tenant, state
 	return condition, nil
 }
 
-// acceptKeys returns the connectors in the annotations of an agent's Lease, or the previous ones and the cause.
+// acceptKeys validates the connector keys that an agent has published in the annotations of its Lease, and
+// returns the connectors for the Tenant's status. If the keys are malformed, belong to someone else or change
+// too often, it returns the previous connectors and the cause. A suspended Tenant gets no connectors.
 func (s *tenantState) acceptKeys(
 	owners *registry, t *v1alpha1.Tenant, annotations map[string]string, proxies []*proxystate.Proxy, now time.Time,
 ) (connectors []v1alpha1.TunnelConnector, rejection string) {
@@ -331,7 +341,8 @@ func (s *tenantState) acceptKeys(
 	return wanted, ""
 }
 
-// withGrace returns the condition to write. old may be nil.
+// withGrace returns the TunnelConnected condition to write. If the observed status is Unknown, for example
+// while a proxy restarts, it keeps an old True condition for reportGrace. old may be nil.
 func (s *tenantState) withGrace(old *metav1.Condition, observed metav1.Condition, now time.Time) metav1.Condition {
 	if observed.Status != metav1.ConditionUnknown {
 		s.unknownSince = time.Time{}
@@ -369,7 +380,7 @@ func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version proxystate.Ve
 	return names
 }
 
-// report updates the metric.
+// report sets the Tenant's metric from its TunnelConnected condition. A suspended Tenant has no series.
 func (r *tenantReconciler) report(old *v1alpha1.Tenant, c metav1.Condition) {
 	value := 0.0
 	if c.Status == metav1.ConditionTrue {
@@ -382,7 +393,9 @@ func (r *tenantReconciler) report(old *v1alpha1.Tenant, c metav1.Condition) {
 	}
 }
 
-// takeEvent reports whether an event for c is due. before is the previous condition, or nil.
+// takeEvent reports whether to emit an event for condition c now, and assumes that the caller does. before is
+// the previous condition, or nil. Each change of the reason gets one event, unless the status is Unknown.
+// Failures that are normal while a new tunnel connects are reported only if they outlast startupGrace.
 func (s *tenantState) takeEvent(before *metav1.Condition, c metav1.Condition, now time.Time) bool {
 	if before == nil || before.Reason == v1alpha1.ReasonWaitingForConnectors {
 		s.startingSince = now

@@ -7,4 +7,6 @@
 //
 // To avoid missing a conflict, the controller first waits for current reports from the proxies in
 // the pool.
+//
+// Start reading at [Reconciler.Reconcile].
 package adoption

@@ -89,7 +89,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	var result reconcile.Result
 	for _, key := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.Key) int { return strings.Compare(a.Name(), b.Name()) }) {
 		if slices.ContainsFunc(claims[key], func(c ipam.Claim) bool { _, waits := pendingPools[c.ProxyPool]; return waits }) {
-			continue // Wait until every proxy in the pool has reported its addresses. A new report triggers another reconcile.
+			// Wait until every proxy in the pool has reported its addresses. A new report triggers another
+			// reconcile.
+			continue
 		}
 		d, err := r.Allocator.Adopt(ctx, key, claims[key], proxies)
 		if err != nil {

@@ -9,4 +9,6 @@
 // Each agent has a deadline, by default one day after the latest restore, which is stored in the
 // Tenant's fairlead.dev/retain-until annotation. If the agent does not respond by then, the
 // controller advances agentEpoch anyway.
+//
+// Start reading at [Reconciler.Reconcile].
 package epoch

@@ -52,7 +52,8 @@ type Options struct {
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
-	// highestEpoch saves reading all Tenants for each Lease renewal.
+	// highestEpoch caches the highest status.hubEpoch of all Tenants, so that a Lease renewal does not have
+	// to list them.
 	highestEpoch kube.Memo[int64]
 
 	mu     sync.Mutex
@@ -75,6 +76,8 @@ func New(o Options) *Reconciler {
 	return r
 }
 
+// proxiesChanged enqueues the Tenants with an outdated status.hubEpoch, if a proxy that is in service
+// reports that the hub was restored or replaced.
 func (r *Reconciler) proxiesChanged(ctx context.Context) {
 	changed := false
 	for _, p := range r.Tracker.All() {
@@ -116,8 +119,8 @@ func (r *Reconciler) listTenants(ctx context.Context) ([]v1alpha1.Tenant, error)
 	return list.Items, nil
 }
 
-// currentEpoch returns the proxies in use and the hub's epoch. known is the epoch of a Tenant that
-// the caller has read, which can be newer than r.highestEpoch.
+// currentEpoch returns the proxies of the proxy pools that are in use, and the hub's epoch. known is the
+// epoch of a Tenant that the caller has read, which can be newer than r.highestEpoch.
 func (r *Reconciler) currentEpoch(ctx context.Context, known int64) ([]*proxystate.Proxy, int64, error) {
 	highest, err := r.highestEpoch.Get(func() (highest int64, err error) {
 		tenants, err := r.listTenants(ctx)
@@ -193,14 +196,16 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	raised := next.Status.HubEpoch > t.Status.HubEpoch
 	keepDeadline := r.waits.observeTenant(t, a, raised, proxies)
 	switch left := until.Sub(r.Now()); {
-	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The agent's resync deadline is missing, or was set for an earlier hub restore.
+	// The agent's deadline is missing, or was set for an earlier hub restore.
+	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline:
 		return checkInterval, r.setDeadline(ctx, t, newDeadline, "")
 	case left > 0:
 		return min(checkInterval, max(left, time.Second)), nil
 	case a.liveness == agentUnverified:
 		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
-		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // The agent is running, so extend its deadline for resynchronizing. This happens at most once per hub restore.
+		// The agent is running, so extend its deadline. This happens at most once per hub restore.
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch)
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
@@ -254,6 +259,8 @@ type agent struct {
 	renewal string
 }
 
+// observeAgent derives the state of a Tenant's agent from its Lease. It measures the Lease's age from when
+// this manager first saw the current renewTime, so the result does not depend on the agent's clock.
 func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agent, error) {
 	l := &coordinationv1.Lease{}
 	switch err := r.Client.Get(ctx, types.NamespacedName{Namespace: t.NamespaceName(), Name: v1alpha1.AgentLease}, l); {
@@ -271,7 +278,8 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 		if err == nil {
 			a.epoch, a.hasEpoch = epoch, true
 		} else {
-			// A tenant controls the value, which err quotes, and how often this runs.
+			// The tenant controls the annotation and how often this runs. Log at debug level, and omit err,
+			// which quotes the annotation.
 			r.Logger.Debug("cannot tell whether the agent has resynchronized after a hub restore: its Lease has an invalid epoch annotation", "tenant", t.Name)
 		}
 	}

@@ -131,7 +131,8 @@ func (f *Input) bypass(g *Generated) *Problem {
 	}
 }
 
-// describeBypass names the object that supplied g, and says how to use the LoadBalancer instead.
+// describeBypass words the problem of a Cluster whose control plane endpoint g does not come from its LoadBalancer.
+// It returns the object that supplied the endpoint, and advice on how to fix that.
 func (f *Input) describeBypass(g *Generated) (supplier, fix string) {
 	i := f.InfraCluster
 	switch {

@@ -54,6 +54,8 @@ type addressChoice struct {
 	needsUser bool
 }
 
+// addressesOf chooses the addresses at which a Machine or Node receives traffic. If a Machine has none that is
+// usable, the result explains why, and says whether the user must act or provisioning may still supply one.
 func (f *Input) addressesOf(m *Machine) addressChoice {
 	const annotation = clusterv1.TargetAddressAnnotation
 	reported := slices.Concat(m.Addresses, m.Infra.Addresses)

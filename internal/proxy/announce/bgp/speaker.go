@@ -1,5 +1,7 @@
-// Package bgp advertises addresses to routers as host routes, with an embedded GoBGP server. It
-// only opens connections, and it accepts no routes.
+// Package bgp advertises addresses to routers as host routes, with an embedded GoBGP server. It only opens
+// connections, and it accepts no routes.
+//
+// Start reading at Start, and then Speaker.Announce and Speaker.SetPeers.
 package bgp
 
 import (
@@ -95,6 +97,8 @@ func (s *Speaker) configure(ctx context.Context) error {
 	return s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.peerChanged}, server.WatchPeer())
 }
 
+// rejectReceivedRoutes installs an import policy that admits only this speaker's own routes, so that it never
+// passes one router's routes on to another.
 func (s *Speaker) rejectReceivedRoutes(ctx context.Context) error {
 	localOnly := &api.Policy{Name: "local", Statements: []*api.Statement{{
 		Name:       "local",
@@ -115,6 +119,7 @@ func (s *Speaker) rejectReceivedRoutes(ctx context.Context) error {
 // Global returns the settings that were passed to Start.
 func (s *Speaker) Global() Global { return s.global }
 
+// peerChanged records GoBGP's event about a session, for Session. GoBGP calls it from another goroutine.
 func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,6 +144,7 @@ func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Tim
 	s.sessions[state.NeighborAddress] = session
 }
 
+// acceptedFamilies returns the IP families that a router's capabilities allow.
 func acceptedFamilies(capabilities []bgp.ParameterCapabilityInterface) (ipv4, ipv6 bool) {
 	for _, capability := range capabilities {
 		multiProtocol, ok := capability.(*bgp.CapMultiProtocol)
@@ -208,6 +214,8 @@ func (s *Speaker) addPeer(p Peer, restarting bool) error {
 	return nil
 }
 
+// toAPI returns GoBGP's settings for a peer. restarting tells a router with graceful restart that this
+// session may continue one of an earlier process.
 func (p Peer) toAPI(restarting bool) *api.Peer {
 	graceful := p.RestartTime > 0
 	holdSeconds := uint64(p.HoldTime / time.Second)
@@ -293,6 +301,7 @@ func (s *Speaker) Withdraw(a netip.Addr) error {
 	return s.server.DeletePath(apiutil.DeletePathRequest{Paths: paths})
 }
 
+// route returns the host route to an address, with its next hop, origin and communities.
 func (s *Speaker) route(a netip.Addr) ([]*apiutil.Path, error) {
 	family, nextHop := bgp.RF_IPv4_UC, s.global.NextHop4
 	if a.Is6() {

@@ -1,6 +1,7 @@
-// Package controller connects an announce.Coordinator to the hub and to the proxy's main loop.
-// It saves the proxy's key, peers and pool settings, so that failover also works after a start
-// without the hub.
+// Package controller connects an announce.Coordinator to the hub and to the proxy's main loop. It saves the
+// proxy's key, peers and pool settings, so that failover also works after a start without the hub.
+//
+// Start reading at Controller.Start.
 package controller
 
 import (
@@ -191,7 +192,9 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	}
 }
 
-// moveHTTPClients sends the clients to the peers if their requests would otherwise wait for the restart.
+// moveHTTPClients runs before a restart. Envoy outlives this process, but requests that need authentication
+// or a tunnel would have to wait for the next one. In that case, and if a peer can take over, moveHTTPClients
+// hands the addresses to the peers, and gives the clients time to reconnect there.
 func (c *Controller) moveHTTPClients() {
 	needsProxy := c.o.HTTP.NeedsProxy() || c.o.TunnelsNeedProxy != nil && c.o.TunnelsNeedProxy()
 	if !needsProxy || !c.coordinator.DrainForRestart() {
@@ -290,7 +293,8 @@ func (f *follower) run(ctx context.Context) {
 
 func (c *Controller) isRemoved() bool { return c.o.Removed != nil && c.o.Removed() }
 
-// drainIfRemoved starts a drain without the hub.
+// drainIfRemoved starts a drain once Options.Removed reports true. It changes the current configuration, so
+// that it also works while the hub is unreachable.
 func (f *follower) drainIfRemoved() {
 	if !f.isRemoved() || f.state.Config == nil || f.state.Config.Draining {
 		return
@@ -302,6 +306,8 @@ func (f *follower) drainIfRemoved() {
 	f.coordinator.Configure(&next)
 }
 
+// updateConfig passes the hub's current settings to the coordinator if they have changed, and rereads the BGP
+// passwords when that is due. It does nothing until the settings are listed from a trusted hub.
 func (f *follower) updateConfig(ctx context.Context) {
 	next := f.fromHub()
 	if next == nil || !f.hubTrusted() {
@@ -333,6 +339,8 @@ func (f *follower) passwordsAreDue(settings *v1alpha1.BGP) bool {
 	return time.Since(f.passwordsRead) > interval || !reflect.DeepEqual(f.passwordsFor, settings)
 }
 
+// updateLeases makes the DHCP client hold the leases that the AddressPools need, and records their state for
+// the state file and the Proxy status.
 func (f *follower) updateLeases(ctx context.Context) {
 	if pools, listed := f.dhcpPools.List(); listed && f.hubTrusted() {
 		f.dhcp.Hold(ctx, leasesOf(pools))
@@ -359,6 +367,7 @@ func (f *follower) updateFailedPaths() {
 	}
 }
 
+// save writes the state file if the state has changed. After a failure, the next call tries again.
 func (f *follower) save() {
 	if !f.unsaved {
 		return
@@ -414,6 +423,7 @@ func (c *Controller) fromHub() *announce.Config {
 	return config
 }
 
+// peerOf returns the facts about another Proxy that matter for announcement.
 func peerOf(p *v1alpha1.Proxy) announce.Peer {
 	peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
 	status := p.Status.Announcement
@@ -463,7 +473,9 @@ func (c *Controller) readPasswords(ctx context.Context, config *announce.Config)
 	return out
 }
 
-// watchStatus forwards the changes of the coordinator and the gateways, and counts the connections of a drained proxy.
+// watchStatus signals Changed when the coordinator's status or the host's gateways change. It also completes
+// a drain: once the proxy announces nothing and no external load balancer uses it, watchStatus asks HTTP
+// clients to reconnect, and counts the connections that remain.
 func (c *Controller) watchStatus(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -498,6 +510,8 @@ func (c *Controller) watchStatus(ctx context.Context) {
 	}
 }
 
+// externalTraffic returns whether external load balancers still use this proxy, according to its Proxy
+// object.
 func (c *Controller) externalTraffic() v1alpha1.ExternalTraffic {
 	proxies, _ := c.proxies.List()
 	for _, o := range proxies {
@@ -508,8 +522,9 @@ func (c *Controller) externalTraffic() v1alpha1.ExternalTraffic {
 	return v1alpha1.ExternalNone
 }
 
-// awaitDeregistration keeps a drain from ending while external load balancers send new connections. Keep-alive
-// ends early, because some load balancers reset the connections to a Node whose health check fails.
+// awaitDeregistration keeps a drain from ending while external load balancers send new connections: it
+// withholds the count of open connections. Once they begin to remove this proxy, it already ends HTTP
+// keep-alive, because some load balancers reset the connections to a Node whose health check fails.
 func (c *Controller) awaitDeregistration(state v1alpha1.ExternalTraffic) {
 	c.o.HTTP.SetDraining(state == v1alpha1.ExternalLeaving)
 	if c.open.Swap(nil) != nil {
@@ -524,6 +539,8 @@ func (c *Controller) updateGateways() {
 	}
 }
 
+// countConnections records the open connections of both data planes, which the status of a drained proxy
+// shows.
 func (c *Controller) countConnections() {
 	counter, ok := c.o.Dataplane.(dataplane.ConnectionCounter)
 	if !ok {
@@ -578,8 +595,9 @@ func (c *Controller) Foreign() sets.Set[netip.Addr] {
 	return nil
 }
 
-// servedByPeers reports whether this proxy yields every address of a LoadBalancer with which it has a fault.
-// yielded is announce.Status.Yielded.
+// servedByPeers reports whether this proxy's faults with a LoadBalancer affect no clients: it leaves at least
+// one of its addresses to the peers, and keeps none with which it has a fault. yielded is
+// announce.Status.Yielded.
 func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Addr]bool) bool {
 	t := c.Tenants[lb.TenantID(loadBalancer.Namespace)]
 	if t == nil {
@@ -600,7 +618,8 @@ func servedByPeers(c *lb.Config, loadBalancer lb.ObjectRef, yielded map[netip.Ad
 	return served
 }
 
-// Failures implements proxy.Announcer.
+// Failures implements proxy.Announcer. It removes the problems of the LoadBalancers and Routes that peers
+// serve in this proxy's place, and adds one for each LoadBalancer with an address that cannot be announced.
 func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.Problem) map[lb.ObjectRef]lb.Problem {
 	s := c.coordinator.Status()
 	if s == nil || len(s.Unreachable)+len(s.YieldedAddresses) == 0 {

@@ -4,6 +4,8 @@
 // identifier, and ask for broadcast replies. They extend a lease from the INIT-REBOOT state (RFC
 // 2131, section 4.3.2), because the reply to an ordinary renewal would reach only the host that
 // announces the address. So each proxy can keep each lease without coordination.
+//
+// Start reading at Client.Hold, and then keep.
 package dhcp
 
 import (
@@ -144,6 +146,8 @@ func keep(ctx context.Context, l Lease, request func(context.Context, Lease) (*d
 	}
 }
 
+// exchange asks a DHCP server to extend a lease, or for a new one if its address is empty, and returns the
+// acknowledgement. It returns errRevoked if the server refuses to extend the lease.
 func exchange(ctx context.Context, l Lease) (*dhcpv4.DHCPv4, error) {
 	name, err := interfaceName(l.Interface)
 	if err != nil {
@@ -179,6 +183,7 @@ func exchange(ctx context.Context, l Lease) (*dhcpv4.DHCPv4, error) {
 	return ack, nil
 }
 
+// interfaceName returns the configured interface, or else that of the IPv4 default route.
 func interfaceName(configured string) (string, error) {
 	if configured != "" {
 		return configured, nil

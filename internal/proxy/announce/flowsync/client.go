@@ -155,6 +155,8 @@ func (e *Exchange) notify(ctx context.Context, p *peer, via path) error {
 	return err
 }
 
+// fetch gets a peer's list of flows and passes it to the data plane. A refused connection also ends a
+// starting proxy's wait for that peer, because no process is there to answer.
 func (e *Exchange) fetch(ctx context.Context, p *peer, via path) error {
 	list, err := via.call(ctx, p.sendSecret, fetchRequest)
 	if err == nil {
@@ -169,6 +171,7 @@ func (e *Exchange) fetch(ctx context.Context, p *peer, via path) error {
 	return err
 }
 
+// learn decodes a peer's list and passes it to the data plane, unless the exchange with p has been stopped.
 func (e *Exchange) learn(ctx context.Context, p *peer, list []byte) error {
 	e.learning.Lock()
 	defer e.learning.Unlock()

@@ -52,6 +52,7 @@ func appendAddrPort(list []byte, a netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(list, a.Port())
 }
 
+// decodeFlows reverses encodeFlows. It rejects a list that is malformed or has more than maxFlows flows.
 func decodeFlows(list []byte) ([]dataplane.Flow, error) {
 	var flows []dataplane.Flow
 	d := &decoder{rest: list}

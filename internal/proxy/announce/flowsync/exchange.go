@@ -1,11 +1,15 @@
 // Package flowsync shares displaced flows between the proxies of a pool, so that directly forwarded
-// connections keep their target when their address moves.
+// connections keep their target when their address moves. A flow is displaced if the targets have changed
+// since it began, and the hash of its client now selects another one. Only the proxy that cached it knows its
+// target.
 //
 //	proxy whose list changed ── notify ─▶ peer
 //	                         ◀─ fetch ─── peer ─▶ LearnFlows
 //
 // Each request uses its own TCP connection, and is retried until it succeeds. A proxy also fetches when it
 // starts. It fetches from a peer one request at a time, so it never applies an older list after a newer one.
+//
+// Start reading at Exchange.Run. protocol.go describes the messages.
 package flowsync
 
 import (
@@ -196,6 +200,7 @@ func (e *Exchange) updatePeers(ctx context.Context, key *ecdh.PrivateKey) {
 	}
 }
 
+// updateListeners starts and stops listeners, so that there is one on each of this proxy's addresses.
 func (e *Exchange) updateListeners(ctx context.Context) {
 	wanted := map[netip.AddrPort]bool{}
 	for _, own := range e.config.Addresses {

@@ -100,6 +100,7 @@ func sendRequest(conn net.Conn, secret []byte, kind requestKind) ([]byte, error)
 	return receiveReply(conn, secret, r)
 }
 
+// receiveReply reads the reply to r up to the end of the stream, and authenticates and decrypts it.
 func receiveReply(conn net.Conn, secret []byte, r request) ([]byte, error) {
 	aead, err := r.replyCipher(secret)
 	if err != nil {

@@ -108,6 +108,8 @@ func (e *Exchange) possibleSenders(conn net.Conn) []*peer {
 	return senders
 }
 
+// answer authenticates a request and replies to it. A notification schedules a fetch from its sender, and a
+// fetch gets this proxy's list.
 func (e *Exchange) answer(conn net.Conn, r request) error {
 	// The peers may have changed during the handshake.
 	senders := e.possibleSenders(conn)

@@ -3,6 +3,8 @@
 // An ordinary socket cannot do that on a proxy's host, which would serve the connection itself. A packet socket
 // bypasses the host's routes and firewall in both directions, so even a faulty host can test its peers. Each
 // connection is reset after the SYN-ACK, and no application sees it.
+//
+// The monitor's path tests use this to learn whether a port works through a peer. Start reading at Count.
 package handshake
 
 import (
@@ -94,7 +96,8 @@ func Count(p Path, attempts int) (answered int, err error) {
 	return attempts - len(pending), nil
 }
 
-// await removes the source ports whose connections are accepted.
+// await reads answers from socket, and removes the source port of each accepted connection from pending. It
+// returns when none is left, or with os.ErrDeadlineExceeded after Timeout.
 func (p Path) await(socket *os.File, pending map[uint16]bool) error {
 	if err := socket.SetReadDeadline(time.Now().Add(Timeout)); err != nil {
 		return err

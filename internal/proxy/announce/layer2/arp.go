@@ -25,6 +25,8 @@ func listenARP(ifi *net.Interface, local netip.Addr) (protocol, error) {
 	return arpProtocol{c, local}, nil
 }
 
+// read returns the next ARP packet. A gratuitous request, in which a host asks for its own address, gets no
+// answer.
 func (p arpProtocol) read() (m message, err error) {
 	in, _, err := p.client.Read()
 	if err != nil {

@@ -53,6 +53,8 @@ func listenNDP(ifi *net.Interface, local netip.Addr) (protocol, error) {
 	return &ndpProtocol{conn: c, ifi: ifi, source: source, groups: map[netip.Addr]*group{}}, nil
 }
 
+// read returns the next neighbor solicitation or advertisement. It returns an empty message for a packet from
+// another interface, or whose hop limit shows that a router has forwarded it.
 func (p *ndpProtocol) read() (m message, err error) {
 	buf := make([]byte, 256)
 	n, cm, from, err := p.conn.ReadRaw(buf)
@@ -145,6 +147,7 @@ func (p *ndpProtocol) unwatch(a netip.Addr) error {
 	return g.socket.LeaveGroup(p.ifi, &net.IPAddr{IP: address.AsSlice()})
 }
 
+// freeSocket returns a socket that can join another multicast group, and opens one if all are full.
 func (p *ndpProtocol) freeSocket() (*groupSocket, error) {
 	for _, s := range p.sockets {
 		if s.groups < groupsPerSocket {

@@ -1,5 +1,8 @@
-// Package layer2 answers ARP (RFC 826) and NDP (RFC 4861) requests for addresses. The process
-// answers, not the kernel, so a host without a running proxy claims nothing.
+// Package layer2 attracts the traffic for addresses on the local subnet, by answering ARP (RFC 826) and NDP
+// (RFC 4861) requests for them. The process answers, not the kernel, so a host without a running proxy claims
+// nothing.
+//
+// Start reading at Responder.
 package layer2
 
 import (
@@ -78,6 +81,8 @@ func Listen(ifi *net.Interface, local netip.Addr, log *slog.Logger, seen func(ne
 	return r, nil
 }
 
+// serve answers the requests for the announced addresses, and passes other hosts' claims to seen, until the
+// Responder is closed.
 func (r *Responder) serve(ownMAC string, seen func(netip.Addr, net.HardwareAddr)) {
 	for {
 		m, err := r.protocol.read()

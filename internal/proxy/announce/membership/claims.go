@@ -67,8 +67,9 @@ type lag struct {
 // Claim returns the most severe claim as of the last Tick, or the zero value.
 func (g *Group) Claim() Claim { return g.claim }
 
-// recordFence stores what a heartbeat says about this proxy's fence. A peer that has just restarted
-// repeats its claim without a version.
+// recordFence stores whether a heartbeat says that this proxy is fenced, and the version of the peer's
+// configuration. It keeps the highest version, because a peer that has just restarted repeats its claim
+// without one.
 func (p *peer) recordFence(h heartbeat) {
 	switch {
 	case !h.Fenced:
@@ -111,9 +112,9 @@ func (g *Group) updateClaim(local Local) {
 	}
 }
 
-// contact returns this proxy's contact with the hub, and replaces Unconfirmed by what it amounts to. A proxy
-// that starts from its checkpoint cannot know which changes count as applied without it, unless its peers
-// say that it was current a moment ago.
+// contact returns the state of this proxy's contact with the hub. After a start from the checkpoint, that is
+// Unconfirmed, and the proxy cannot know which changes it has missed. contact then returns Late for up to
+// reconnectGrace if a peer says that the proxy was current before the restart, and otherwise Expired.
 func (g *Group) contact(local Local) verdict.Contact {
 	if g.self.Status == Starting {
 		g.wasCurrent = slices.ContainsFunc(g.peers, func(p *peer) bool {
@@ -131,8 +132,12 @@ func (g *Group) contact(local Local) verdict.Contact {
 	}
 }
 
-// peerWithHub updates each peer's hubLead, and returns a peer that should have this proxy's addresses because
-// only the peer still follows the hub, or nil. That lasts until this proxy reaches the hub, or the peer is gone.
+// peerWithHub returns a peer that should get this proxy's addresses because it still reaches the hub and this
+// proxy does not, or nil. The peer must have been ahead for hubLead, or for longer if it shared the outage,
+// so that an outage of the hub itself moves no address. If this proxy's contact has expired and the peer had
+// no outage, there is no wait. The result lasts until this proxy reaches the hub, or the peer is gone.
+//
+// It updates each peer's hubLead, so call it once per tick.
 func (g *Group) peerWithHub(local Local) (successor *peer) {
 	contact := g.contact(local)
 	needed := g.ticks(hubLead)
@@ -158,6 +163,8 @@ func (g *Group) peerWithHub(local Local) (successor *peer) {
 	return successor
 }
 
+// evaluateFence decides how to treat a peer's claim that this proxy is fenced. The hub gets staleAfter to
+// refute the claim. If it does not, the proxy follows the claim.
 func (g *Group) evaluateFence(local Local) Reaction {
 	switch {
 	case g.fenceTicks <= g.ticks(staleAfter):
@@ -169,6 +176,9 @@ func (g *Group) evaluateFence(local Local) Reaction {
 	}
 }
 
+// evaluateLag decides how to treat a peer that has a newer configuration with other addresses. The proxy
+// gives up its addresses after staleAfter if it cannot reach the hub. Otherwise it only reports the lag,
+// after missingAfter.
 func (g *Group) evaluateLag(local Local) Reaction {
 	switch {
 	case !local.HubReachable && g.lag.ticks > g.ticks(staleAfter):
@@ -180,8 +190,9 @@ func (g *Group) evaluateLag(local Local) Reaction {
 	}
 }
 
-// peerThatFences returns the first peer that says that this proxy is fenced, or nil. A claim outlasts
-// a restart of its peer, but yields to a proxy with a newer configuration.
+// peerThatFences returns the first peer that says that this proxy is fenced, or nil. A claim remains valid
+// while its peer restarts. It does not count if this proxy has a newer configuration, or if a peer with a
+// newer one does not make the claim.
 func (g *Group) peerThatFences(local Local) *peer {
 	for _, p := range g.peers {
 		if p.fencedUsAt == nil || p.Fenced || p.silentTicks > g.ticks(missingAfter) {
@@ -198,7 +209,9 @@ func (g *Group) peerThatFences(local Local) *peer {
 	return nil
 }
 
-// updateLag counts the ticks for which a peer has had a newer configuration with other addresses.
+// updateLag counts the ticks for which a peer has had a newer configuration with other addresses. If the
+// addresses still differ in the same way after this proxy has reached the peer's version, the lag was not the
+// cause, and that difference is ignored from then on.
 func (g *Group) updateLag(local Local) {
 	caughtUp := g.lag.ticks > 0 && !local.Version.before(g.lag.target)
 	if caughtUp {

@@ -7,6 +7,9 @@
 //
 // A Group does no I/O and has no clock. It counts calls to Tick, so a proxy that was stalled does
 // not mistake its peers for dead.
+//
+// Start reading at Group.Tick and Group.Owner. yield.go moves single addresses to a fitter proxy, and claims.go
+// handles a proxy that has lost the hub.
 package membership
 
 import (
@@ -347,6 +350,8 @@ func (g *Group) compareRingOrder(a, b *peer) int {
 	}
 }
 
+// newPeer derives the keys for the heartbeats to and from a peer. It fails if the peer's public key is
+// invalid.
 func (g *Group) newPeer(config Peer) (*peer, error) {
 	theirs, err := ecdh.X25519().NewPublicKey(config.PublicKey)
 	if err != nil {
@@ -377,8 +382,9 @@ func (g *Group) newPeer(config Peer) (*peer, error) {
 	}, nil
 }
 
-// Receive processes a heartbeat. It returns one of this package's errors if it drops the packet.
-// The caller must send the reply, if any, even then.
+// Receive processes a heartbeat. It returns one of this package's errors if it drops the packet. The caller
+// must send the reply, if any, even then. To rule out replays, it accepts a peer's new session only from a
+// heartbeat that acknowledges a recent one of this proxy, which the reply provides.
 func (g *Group) Receive(packet []byte) (reply *Packet, err error) {
 	p, h, err := g.authenticate(packet)
 	if err != nil {
@@ -426,11 +432,14 @@ func (g *Group) authenticate(packet []byte) (*peer, heartbeat, error) {
 	return sender, h, nil
 }
 
-// packetFor returns the next heartbeat for a peer. It acknowledges the peer's heartbeat ack.
+// packetFor returns the next heartbeat for a peer, signed and encoded. ack is the header of the peer's
+// heartbeat to acknowledge.
 func (g *Group) packetFor(p *peer, ack header) *Packet {
 	return &Packet{To: p.Address, Data: p.sendKey.seal(g.heartbeatFor(p, ack))}
 }
 
+// heartbeatFor returns the next heartbeat for a peer, without a page of reports. It takes the path messages
+// that fit from the peer's outbox.
 func (g *Group) heartbeatFor(p *peer, ack header) heartbeat {
 	g.self.Seq++
 	h := g.self
@@ -519,6 +528,9 @@ func (g *Group) contactPeers() (send []Packet, probe []netip.Addr) {
 	return send, probe
 }
 
+// hasDiscoveredPeers reports whether a starting proxy can stop waiting for its peers: each has answered, is
+// fenced or has a dead host, or restartHold has passed. It first waits for joinWait if the hub may list more
+// peers.
 func (g *Group) hasDiscoveredPeers() bool {
 	if g.incomplete && g.age <= g.ticks(joinWait) {
 		return false
@@ -532,7 +544,8 @@ func (g *Group) hasDiscoveredPeers() bool {
 	return !slices.ContainsFunc(g.peers, mayStillAnswer)
 }
 
-// updateRing installs a ring of the hosts that relay, and tracks whether the peers have done so too.
+// updateRing installs a ring of the hosts that relay. If the ring has grown, it starts g.settling, which
+// keeps the owners unchanged until the peers have installed the same ring or the wait times out.
 func (g *Group) updateRing() {
 	var others []Peer
 	ring := []string{g.options.Name}
@@ -581,7 +594,9 @@ func (g *Group) peersHaveSameRing() bool {
 	return true
 }
 
-// updateSelf sets what this proxy's heartbeats say about it.
+// updateSelf sets what this proxy's heartbeats say about it. A starting proxy stays in status Starting until
+// it knows its peers, they have its ring and its reports, and it has their displaced flows. Each wait has a
+// timeout.
 func (g *Group) updateSelf(local Local) {
 	g.self.ForwardsInKernel = local.ForwardsInKernel
 	g.self.HasDefaultRoute = local.HasDefaultRoute
@@ -599,7 +614,8 @@ func (g *Group) updateSelf(local Local) {
 	}
 }
 
-// fitness combines the local status with what the peers know.
+// fitness returns the local status, lowered if this proxy follows a peer's claim or lacks a default route
+// that a peer has.
 func (g *Group) fitness(local Local) Status {
 	followed := g.claim.Reaction == Followed
 	switch {
@@ -614,6 +630,8 @@ func (g *Group) fitness(local Local) Status {
 	}
 }
 
+// updateMembers recomputes the proxies that can announce, from which the owners follow. It reports whether
+// they or the addresses that they yield have changed.
 func (g *Group) updateMembers() (changed bool) {
 	members := []member{{name: g.options.Name, status: g.self.Status, reports: g.reports}}
 	for _, p := range g.peers {
@@ -645,6 +663,8 @@ func (g *Group) ShouldAdvertise(a netip.Addr) bool {
 	return slices.Contains(candidates(members, a), g.options.Name)
 }
 
+// candidates returns the members that may own an address. Those that yield it count only if no other member
+// is left, and those that reject it never do.
 func candidates(members []member, a netip.Addr) []string {
 	if names := fittest(members, a, offering); len(names) > 0 {
 		return names

@@ -126,6 +126,8 @@ func (l reportList) withPage(keys keyRange, page []report) reportList {
 	return newReportList(slices.Concat(l.reports[:start], page, l.reports[end:]))
 }
 
+// isValidPage reports whether a received page is sorted, lies within its range of keys, and has only known
+// stances.
 func isValidPage(keys keyRange, page []report) bool {
 	previous := keys.After
 	for _, r := range page {

@@ -92,6 +92,8 @@ type rivals struct {
 
 const noRival = math.MaxInt32
 
+// rivalsFor summarizes what the peers report about an address, for a comparison with this proxy's impairment
+// own.
 func (g *Group) rivalsFor(a netip.Addr, own verdict.Impairment) rivals {
 	out := rivals{fewestFaults: noRival, bestOffer: noRival, margin: max(int(own.Margin), 1)}
 	for _, p := range g.peers {
@@ -156,7 +158,9 @@ func (g *Group) updateReports(assessment *Assessment) {
 	}
 }
 
-// mayAssess reports whether a starting proxy knows enough to compare itself with its peers.
+// mayAssess reports whether a starting proxy knows enough to compare itself with its peers: it has the
+// results of its checks and the peers' reports, or assessmentWait has passed. Unless the peers have kept its
+// addresses for it across a restart, it first starts tests of all addresses.
 func (g *Group) mayAssess(assessment *Assessment) bool {
 	if !g.discovered {
 		return false
@@ -181,7 +185,9 @@ func (g *Group) mayAssess(assessment *Assessment) bool {
 	return assessment.isComplete() && !slices.ContainsFunc(g.peers, reportsMissing)
 }
 
-// peersKnowReports reports whether a starting proxy can join without being given addresses that it yields.
+// peersKnowReports reports whether the peers have acknowledged this proxy's reports, or have had
+// assessmentWait to do so. If a starting proxy joined earlier, the peers would consider it the owner of
+// addresses that it yields.
 func (g *Group) peersKnowReports() bool {
 	if !g.assessed {
 		return false
@@ -210,7 +216,8 @@ func (g *Group) trackAddresses() {
 	}
 }
 
-// review updates the history of an address, and returns this proxy's report.
+// review decides whether this proxy yields an address, takes it back, or offers to take it over, following
+// the steps at the top of this file. It records the decision in h, and returns the report for the peers.
 func (g *Group) review(a netip.Addr, h *history) report {
 	own := g.assessment.Impaired[a]
 	if own.Faults < h.faults {
@@ -269,6 +276,7 @@ func (g *Group) isRestarting() bool {
 	return !g.assessed && slices.ContainsFunc(g.peers, func(p *peer) bool { return p.isHeard() && p.last.RecipientIsMember })
 }
 
+// yield starts to leave an address to the peers. faults is the number of faults that caused this.
 func (g *Group) yield(h *history, faults int) {
 	if g.age >= h.forgetAt {
 		h.returns = 0
@@ -278,6 +286,9 @@ func (g *Group) yield(h *history, faults int) {
 	h.returnAt = 0
 }
 
+// considerReturn decides whether a yielding proxy takes an address back. It does so at once if all peers that
+// could serve it are worse by the margin. Otherwise it must have improved, and have been at least as fit as
+// the peers for a delay that grows with each relapse. faults includes the unchecked backends.
 func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 	h.worstFaults = max(h.worstFaults, faults)
 	// A fault that a draining peer has too must not block its drain.
@@ -296,6 +307,9 @@ func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 	}
 }
 
+// considerOffer decides whether this proxy offers to take an address from a peer with more faults. It first
+// confirms with new tests that it does not have those faults too, and does so again if the peer's faults
+// increase.
 func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
 	// A draining proxy takes no further addresses. But if it has stood in for a failed peer, it must not
 	// hand them back before that peer serves them.
@@ -314,7 +328,9 @@ func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
 	}
 }
 
-// considerRetest looks for the faults of a yielding peer on this proxy, which would otherwise count as fitter.
+// considerRetest tests an address again, once per retestInterval, while a peer yields it with more faults
+// than this proxy has found. The targets may fail for both, and this proxy would then wrongly count as
+// fitter.
 func (g *Group) considerRetest(a netip.Addr, h *history, rivals rivals) {
 	if rivals.mostYieldedFaults > h.faults && g.age >= h.retestAfter {
 		g.options.Confirm(a) // Only the resulting Assessment matters.

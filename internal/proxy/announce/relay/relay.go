@@ -19,6 +19,8 @@
 // On a kernel without dup, the iptables target TEE sends the same packets.
 //
 // The table stays in the kernel when the process exits, so a restart does not break the ring.
+//
+// Start reading at Ring.Sync.
 package relay
 
 import (
@@ -148,6 +150,8 @@ func (r *Ring) Sync(settings Settings) error {
 	return feature.ErrAbsent
 }
 
+// apply writes the pending addresses and any changed settings in one transaction. The first call, and the
+// first after an error or Close, replaces the whole table.
 func (r *Ring) apply(settings Settings) error {
 	settingsChanged := !settings.equal(r.settings)
 	if r.installed && !settingsChanged && len(r.pending) == 0 {
@@ -212,6 +216,7 @@ func (r *Ring) Close() {
 	r.installed = false
 }
 
+// hookChain returns the chain that sends TCP segments and ICMP errors of unknown connections to passChain.
 func (r *Ring) hookChain() nft.Chain {
 	pass := nft.Join(r.ip.Destination().In(r.set), nft.Goto(passChain))
 	hook := nft.FilterChain(preroutingChain, unix.NF_INET_PRE_ROUTING, netfilter.PriorityRelay)
@@ -254,7 +259,8 @@ func (r *Ring) replaceOptionalChains(b *nl.Batch, settings Settings) (installed 
 	return installed
 }
 
-// replaceHops relays nothing if a hop is invalid.
+// replaceHops replaces the set of the peers' MAC addresses and the chain that passes packets to the next hop,
+// and returns that chain. If a hop is invalid, the chain relays nothing.
 func (r *Ring) replaceHops(b *nl.Batch, hops []Hop) (nft.Chain, error) {
 	peers, err := peerElements(hops)
 	r.table.FlushSet(b, r.peers)

@@ -43,7 +43,8 @@ func (r *Ring) resetSet(name string) *nft.Set {
 	}
 }
 
-// resetRules returns the rules that delay resets.
+// resetRules returns the rules that drop this host's resets of an unknown connection, from the first one
+// until delay has passed. The comment at the top of this file explains why.
 func (r *Ring) resetRules(delay time.Duration) []nft.Rule {
 	before, delayed := r.resetSet(beforeSet), r.resetSet(delayedSet)
 	connection := nft.Key(r.ip.Destination(), nft.DestinationPort(), nft.SourcePort())

@@ -1,4 +1,5 @@
-// Package awserr rewrites errors of the AWS SDK for conditions.
+// Package awserr turns errors of the AWS SDK into messages for status conditions, which must stay the same between
+// retries and tell the user what to fix. Start at Explain.
 package awserr
 
 import (

@@ -32,9 +32,10 @@ const (
 	EventClassMismatch = "LoadBalancerClassMismatch"
 )
 
-// ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
-// never updates or deletes one, even if the annotation is removed, because only a user should
-// remove a control plane's address. So it waits for the objects that determine its address and ports.
+// ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It never
+// updates or deletes one, even if the annotation is removed, because only a user should remove a control
+// plane's address. Since it cannot correct the LoadBalancer later, it waits until the InfraCluster and the
+// control plane object exist, which determine the address and ports.
 func (r *Reconciler) ensureLoadBalancer(
 	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
 ) error {
@@ -169,8 +170,9 @@ func hasTCPPort(ports []clusterv1.Port, number int32) bool {
 	})
 }
 
-// defaultPorts writes the ports that a Cluster needs to its LoadBalancer, if a user created that without ports
-// and the API's default does not fit. It updates f and facts, so that the old port is not published.
+// defaultPorts fills in spec.ports of a control plane LoadBalancer that a user created without ports, if the
+// API's default does not fit the Cluster. For example, the API servers may listen on another port, or the
+// control plane may need additional ports. It updates f and facts, so that the default port is not published.
 func (r *Reconciler) defaultPorts(
 	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
 ) error {

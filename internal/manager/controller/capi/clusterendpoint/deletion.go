@@ -82,7 +82,8 @@ func (r *Reconciler) providerKind(ctx context.Context, l *clusterv1.LoadBalancer
 	return strings.TrimSuffix(class.Spec.InfrastructureTemplate.Kind, "Template"), nil
 }
 
-// releaseLoadBalancer deletes l unless something else than Cluster c depends on it.
+// releaseLoadBalancer deletes l, unless it serves more than Cluster c. In that case it warns on the Cluster
+// that l may block the deletion.
 func (r *Reconciler) releaseLoadBalancer(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) error {
 	other, err := r.otherUse(ctx, c, l)
 	if err != nil {

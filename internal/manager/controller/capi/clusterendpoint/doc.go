@@ -18,4 +18,7 @@
 // InfraClusters and control plane objects come in many kinds and are not watched. Cluster API
 // copies their endpoint to the Cluster's spec, which triggers a reconcile. InfraClusters that
 // cannot be updated yet are polled. Services are polled too, because only some are cached.
+//
+// Start at Reconciler.Reconcile. The code calls a Cluster's infrastructure object, such as an AWSCluster, its
+// InfraCluster.
 package clusterendpoint

@@ -23,7 +23,8 @@ func (r *Reconciler) indexLoadBalancer(cluster types.NamespacedName, named strin
 	defer r.mu.Unlock()
 	if before := r.lbByCluster[cluster]; before != "" && before != named {
 		lbKey := types.NamespacedName{Namespace: cluster.Namespace, Name: before}
-		if delete(r.clustersByLB[lbKey], cluster.Name); len(r.clustersByLB[lbKey]) == 0 {
+		delete(r.clustersByLB[lbKey], cluster.Name)
+		if len(r.clustersByLB[lbKey]) == 0 {
 			delete(r.clustersByLB, lbKey)
 		}
 	}

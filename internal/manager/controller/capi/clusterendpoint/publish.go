@@ -118,8 +118,8 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 	return out, nil
 }
 
-// awaitsCreationOrPublication reports whether Cluster c names a LoadBalancer that does not exist, or has
-// one and no endpoint yet.
+// awaitsCreationOrPublication reports whether Cluster c still waits for a step of this controller: it names a
+// LoadBalancer but has no primary one, or it has a primary LoadBalancer but no endpoint yet.
 func (f *loadBalancerSet) awaitsCreationOrPublication(c *unstructured.Unstructured) bool {
 	if f.primary == nil {
 		return f.named != ""
@@ -135,6 +135,8 @@ func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
 	return &out
 }
 
+// loadBalancerInput extracts the fields of l that the endpoint rules need. The allocated endpoint is the first
+// address of l with its first TCP port.
 func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
 	for i := range l.Spec.AlternateEndpoints {
@@ -210,7 +212,8 @@ func (r *Reconciler) verifyAddress(ctx context.Context, cluster types.Namespaced
 	return "", 0
 }
 
-// announcedFor returns the time since it was first called with this address for the Cluster.
+// announcedFor returns how long ago this process first saw that the Cluster's LoadBalancer announces address.
+// The time starts again when the address changes.
 func (r *Reconciler) announcedFor(cluster types.NamespacedName, address string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -83,7 +83,8 @@ func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEnd
 		}
 		all[name] = resolved
 	}
-	if delete(r.lastResolved, cluster); len(all) > 0 {
+	delete(r.lastResolved, cluster)
+	if len(all) > 0 {
 		r.lastResolved[cluster] = all
 	}
 }

@@ -1,4 +1,5 @@
-// Package clusterwatch starts watches on Clusters once Cluster API is installed.
+// Package clusterwatch lets controllers watch Clusters although Cluster API is optional and may be installed
+// after Fairlead. It delays their watches until the CRDs exist. Start at WhenServed.
 package clusterwatch
 
 import (

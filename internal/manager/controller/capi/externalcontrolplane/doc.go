@@ -9,4 +9,6 @@
 //
 // The UID of the first cluster reached is stored in the status, so that it survives a restart.
 // spec.clusterUID overrides it.
+//
+// Start at Reconciler.Reconcile. prober.go schedules the probes, and probe.go sends their requests.
 package externalcontrolplane

@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	// probeTimeout is the timeout for reading the kubeconfig Secret and, separately, for all of a
-	// probe's requests together.
+	// probeTimeout is the timeout for all of a probe's requests to the control plane together.
 	probeTimeout = 5 * time.Second
 	// maxResponseBytes limits the size of a response body. It is enough for the kube-system Namespace
 	// object, which the probe reads, even with large annotations.

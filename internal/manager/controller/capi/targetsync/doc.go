@@ -18,4 +18,6 @@
 // Nodes are handled like Machines but have no hooks and no Cluster. They are only watched once a
 // LoadBalancer selects them. When a LoadBalancer switches between the two kinds, it keeps its
 // TargetGroups, and the old targets are drained before their hooks are removed.
+//
+// Start at Reconciler.Reconcile. snapshot.go reads the inputs, and write.go applies the plan.
 package targetsync

@@ -30,8 +30,9 @@ type infraRead struct {
 	at time.Time
 }
 
-// readInfraMachines sets the Infra field of the Machines in v that need it, and v.infraRequeue. A
-// failed read affects only its Machine.
+// readInfraMachines reads the addresses of the Machines that have no usable one from their InfraMachine, the
+// provider's object behind a Machine, such as an AWSMachine. It sets the Infra field of those Machines in v,
+// and v.infraRequeue. A failed read affects only its Machine.
 func (r *Reconciler) readInfraMachines(ctx context.Context, v *snapshot) {
 	lbKey := client.ObjectKeyFromObject(v.LoadBalancer)
 	r.mu.Lock()
@@ -69,7 +70,9 @@ func (r *Reconciler) readInfraMachines(ctx context.Context, v *snapshot) {
 	r.infraReads[lbKey] = current
 }
 
-// readInfraMachine keeps the addresses of the previous result after an error other than Forbidden.
+// readInfraMachine returns the addresses in a Machine's infrastructure object, or why it cannot be read. After
+// an error other than Forbidden, it keeps the addresses in previous, so that a temporary failure removes no
+// target.
 func (r *Reconciler) readInfraMachine(
 	ctx context.Context, machine *unstructured.Unstructured, previous machines.InfraMachine,
 ) machines.InfraMachine {

@@ -116,7 +116,13 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Reconcile syncs the targets of one LoadBalancer.
+// Reconcile makes the TargetGroups of one LoadBalancer match the Machines or Nodes that it selects, and writes
+// the targets' states to its status. If the LoadBalancer is gone, is being deleted, or no longer targets
+// Machines or Nodes, Reconcile removes its hooks, annotations and TargetGroups instead.
+//
+// It plans up to twice. The first plan uses the cache, and shows whether there is anything to write. If so, a
+// second plan uses data from the API server, because a stale cache could show a serving Machine as drained and
+// allow its deletion. Only the second plan is applied.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if r.awaitsDiscovery(targetstate.Machines) {
 		return reconcile.Result{}, nil // All LoadBalancers are enqueued again when discovery of the Machine API finishes.
@@ -152,6 +158,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	plan := machines.NewPlan(v.Input)
+	// After a change of spec.targetKind, objects of the previous kind may still have annotations to remove.
 	others, err := r.annotatedKinds(ctx, req.NamespacedName, kind)
 	if err != nil {
 		return reconcile.Result{}, err
@@ -291,6 +298,8 @@ func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machin
 	return requeue
 }
 
+// forget drops the in-memory state of a LoadBalancer whose targets are no longer synced, including the time
+// that each target has waited for its removal.
 func (r *Reconciler) forget(lbKey types.NamespacedName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -143,6 +143,7 @@ func setSourceLabels(g *v1alpha1.TargetGroup, v *snapshot) {
 	}
 }
 
+// createGroup creates the LoadBalancer's TargetGroup with the given number in its name.
 func (r *Reconciler) createGroup(ctx context.Context, v *snapshot, number int, targets []v1alpha1.Target) error {
 	l := v.LoadBalancer
 	g := &v1alpha1.TargetGroup{
