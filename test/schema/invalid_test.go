@@ -132,6 +132,7 @@ func invalidSpecs() []invalidSpec {
 		{"fairlead.dev/v1alpha1 Route", `{className: a, virtualHosts: [{rules: [{timeout: -1s}]}]}`, []string{"timeout must be a duration between 0s and 720h, such as 30s"}},
 		{"fairlead.dev/v1alpha1 Route", `{className: a, virtualHosts: [{rules: [{idleTimeout: 1ms}]}]}`, []string{"idleTimeout must be a duration between 1s and 720h"}},
 		{"fairlead.dev/v1alpha1 Route", `{className: a, backends: [{name: a, selector: {a: b}, port: 1, connectTimeout: 1h}]}`, []string{"connectTimeout must be a duration"}},
+		{"fairlead.dev/v1alpha1 Route", `{className: a, backends: [{name: a, selector: {a: b}, port: 1, balancing: {slowStart: 1h}}]}`, []string{"slowStart must be a duration between 1s and 30m"}},
 		bgpPeer(`address: router`, "spec.bgp.peers[0].address", "must be a unicast IP address"),
 		bgpPeer(`address: 192.0.2.1, bfd: {}, restartTime: 30s`, "spec.bgp.peers[0]", "set only one of bfd and restartTime"),
 
