@@ -89,7 +89,7 @@ type content struct {
 }
 
 // newHandler returns the dashboard's pages. hub is the URL to show, read loads the hub's objects, and live supplies
-// the traffic. Each page request keeps the traffic stream open and may start a read, so a dashboard that nobody views
+// the traffic. Each page request keeps the traffic stream open and may start a read, so a dashboard without viewers
 // puts no load on the hub.
 func newHandler(hub string, read readFunc, live *recorder) http.Handler {
 	pages := template.Must(template.New("").Funcs(template.FuncMap{

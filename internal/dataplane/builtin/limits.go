@@ -192,7 +192,7 @@ func (l *limiter) dominantClientLocked(tenant holder) *ticket {
 }
 
 // payerByLoadBalancerLocked chooses the session to abort for a newcomer at the tenant's limit: the newest one of the
-// heaviest client of the heaviest load balancer. newcomer is a ticket.path. It returns nil if nobody holds clearly
+// heaviest client of the heaviest load balancer. newcomer is a ticket.path. It returns nil if no client holds clearly
 // more than the newcomer, or if a light client of the newcomer's own load balancer would lose.
 func (l *limiter) payerByLoadBalancerLocked(newcomer []holder) *ticket {
 	payer := l.sessions.Payer(tenantLevels, newcomer...).Newest()

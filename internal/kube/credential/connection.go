@@ -182,7 +182,7 @@ func (c *connection) reload(ctx context.Context, hub *rest.Config) error {
 	return err
 }
 
-// learn follows a rotation of the hub's CA, so that nobody has to update the kubeconfig. It reads the bundle that
+// learn follows a rotation of the hub's CA, so that the kubeconfig needs no manual update. It reads the bundle that
 // Kubernetes publishes in namespace, checks that it verifies the hub's certificate, and then trusts and saves it.
 func (c *connection) learn(ctx context.Context, hub *rest.Config, namespace string) error {
 	if len(c.trust.Trusted) == 0 {

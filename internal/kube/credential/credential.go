@@ -312,7 +312,7 @@ func (r *Renewer) step(ctx context.Context, now time.Time) error {
 }
 
 // exchangeJoinToken trades the single-use join token for a token of the agent or proxy, and saves that. It does so
-// even if another token works, so that nobody else can use the join token. The hub accepts only the first nonce (a
+// even if another token works, so that no other client can use the join token. The hub accepts only the first nonce (a
 // random value) that claims the token, so the nonce is saved first, and a restart can repeat the exchange.
 func (r *Renewer) exchangeJoinToken(ctx context.Context, now time.Time) error {
 	join := *r.current.Load()

@@ -287,7 +287,7 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	return d
 }
 
-// decideInferredDrain handles a target that nobody asked to drain, but whose Machine is about to stop serving, for
+// decideInferredDrain handles a target without a drain request, whose Machine is about to stop serving, for
 // example for an in-place update or because it leaves etcd (see Cause). It drains the target, unless no other is
 // active.
 func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {

@@ -1,4 +1,4 @@
-// Package autojoin joins Cluster API Clusters to the hub, so that nobody has to run kubectl fairlead join for
+// Package autojoin joins Cluster API Clusters to the hub, so that administrators need not run kubectl fairlead join for
 // each new cluster. For a Cluster with the label fairlead.dev/join=true, it creates a Tenant and installs the
 // agent with the Cluster's kubeconfig Secret. Start at reconciler.sync.
 package autojoin
