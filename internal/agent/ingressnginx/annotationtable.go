@@ -81,7 +81,7 @@ var annotationTable = []annotationRow{
 	{
 		class: annotationSupported,
 		names: []string{"ssl-ciphers"},
-		note:  "[names of cipher suites](tls.md#ssl-ciphers), without keywords such as `HIGH`",
+		note:  "[names of cipher suites](../guides/tls-versions.md#cipher-suites), without keywords such as `HIGH`",
 	},
 	{
 		class: annotationSupported,

@@ -282,14 +282,14 @@ var differenceTable = []Difference{
 		Section:  "ingresses",
 		Title:    "Compression",
 		Nginx:    "adjustable types and levels",
-		Fairlead: "[fixed ones](compression.md), and none while memory is short",
+		Fairlead: "[fixed ones](../guides/compression.md), and none while memory is short",
 	},
 	{
 		ID:       "cipher-lists",
 		Section:  "ingresses",
 		Title:    "Cipher lists",
 		Nginx:    "OpenSSL's syntax",
-		Fairlead: "[names of suites](tls.md#ssl-ciphers), without keywords",
+		Fairlead: "[names of suites](../guides/tls-versions.md#cipher-suites), without keywords",
 	},
 	{
 		ID:       "canary-without-main-pods",
