@@ -32,6 +32,9 @@ const (
 	agentName   = "fairlead-agent"
 	managerName = "fairlead-manager"
 	ingressFlag = "--ingress"
+	// managementFlag is added by the administrator of a Cluster API management cluster. An upgrade must
+	// keep it, because only the agent removes the hooks that block the deletion of Machines.
+	managementFlag = "--management"
 	// kubeconfigSecret holds the agent's join token.
 	kubeconfigSecret = "fairlead-hub"
 	// JoinTokenTTL is the default lifetime of a join token.
@@ -56,6 +59,8 @@ type JoinOptions struct {
 
 	// connectors is true if the cluster must run connectors.
 	connectors bool
+	// management is true if the installed agent has managementFlag.
+	management bool
 }
 
 // AutomaticJoin limits a join that the manager runs without an administrator's review.
@@ -123,7 +128,7 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 			return nil, err
 		}
 	}
-	hadConnectors := installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, tunnelFlag)
+	hadConnectors := hasFlag(installed, tunnelFlag)
 	if o.Tunnel == nil && existing == nil && o.Automatic == nil {
 		o.Tunnel = &hadConnectors
 	}
@@ -132,9 +137,8 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	if err != nil {
 		return nil, err
 	}
-	if installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, ingressFlag) {
-		o.Ingress = true
-	}
+	o.Ingress = o.Ingress || hasFlag(installed, ingressFlag)
+	o.management = hasFlag(installed, managementFlag)
 	if err := o.chooseSecretNamespaces(installed); err != nil {
 		return nil, err
 	}
@@ -186,6 +190,11 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 		joined.PreviousImage = installed.Spec.Template.Spec.Containers[0].Image
 	}
 	return joined, nil
+}
+
+// hasFlag reports whether the agent runs with a boolean flag. agent is nil if none is installed.
+func hasFlag(agent *appsv1.Deployment, flag string) bool {
+	return agent != nil && slices.Contains(agent.Spec.Template.Spec.Containers[0].Args, flag)
 }
 
 // isOwnCluster reports whether the joining cluster is the hub itself, whose Tenant may then use the hub's Nodes as
@@ -344,6 +353,9 @@ func (h *Hub) agentDeployment(ctx context.Context, cluster *Cluster, o JoinOptio
 	}
 	if o.connectors {
 		container.Args = append(container.Args, tunnelFlag)
+	}
+	if o.management {
+		container.Args = append(container.Args, managementFlag)
 	}
 	if !*o.DefaultController {
 		container.Args = append(container.Args, ownClassOnlyFlag)

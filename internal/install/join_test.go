@@ -115,6 +115,22 @@ func TestJoinAgainUpgradesAgentAndKeepsSettings(t *testing.T) {
 	})
 }
 
+func TestJoinAgainKeepsManagementFlag(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.join(prodOptions())
+		patched := f.agentDeployment()
+		container := &patched.Spec.Template.Spec.Containers[0]
+		container.Args = append(container.Args, "--management")
+		f.must(f.cluster.Update(f.ctx, patched))
+
+		f.join(prodOptions())
+
+		if args := f.agentDeployment().Spec.Template.Spec.Containers[0].Args; !slices.Contains(args, "--management") {
+			f.Errorf("got the arguments %v, want --management among them", args)
+		}
+	})
+}
+
 func TestJoinAgainKeepsHTTPProxy(t *testing.T) {
 	const first, second = "http://user:secret@first:3128", "http://second:3128"
 	withFixture(t, func(f *fixture) {
