@@ -2,11 +2,13 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
@@ -24,9 +26,9 @@ func loadBalancerObject(namespace, name string) string {
 	return "LoadBalancer " + namespace + "/" + name
 }
 
-// addProxies adds a table row for each proxy, and at most one problem apart from missing kernel features. It returns
-// the symptoms that those problems explain, so that they are not reported again for each LoadBalancer. titles maps
-// hub objects to the names that tenants know; see titlesOf.
+// addProxies adds a table row for each proxy, and at most one problem apart from missing kernel features and full
+// reports. It returns the symptoms that those problems explain, so that they are not reported again for each
+// LoadBalancer. titles maps hub objects to the names that tenants know; see titlesOf.
 func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) proxyFaults {
 	faults := proxyFaults{symptoms: map[symptom]bool{}, cutOff: map[*v1alpha1.TargetGroup][]string{}}
 	if o.AnyForbidden("proxies", "leases") {
@@ -43,6 +45,7 @@ func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) prox
 		for _, s := range inspect.ProxyKernelStages(o.Proxy(view.Name), view) {
 			v.add(Problem{State: s.State, Object: "Proxy " + view.Name, Reason: s.Reason, Message: s.Message, Fix: s.Fix})
 		}
+		v.addFullReports(view)
 		if h.State == output.OK || h.State == output.Skipped {
 			continue
 		}
@@ -64,6 +67,22 @@ func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) prox
 		v.add(Problem{State: output.Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: message})
 	}
 	return faults
+}
+
+// addFullReports adds a warning if the proxy may have more problems than its ProxyReports can list.
+func (v *Overview) addFullReports(view *proxystate.Proxy) {
+	namespaces := view.FullReportNamespaces()
+	if !view.Serving() || len(namespaces) == 0 {
+		return
+	}
+
+	v.add(Problem{
+		State:  output.Warning,
+		Object: "Proxy " + view.Name,
+		Message: fmt.Sprintf("the ProxyReport in %s is full (at most %d entries per list), so this status may omit problems",
+			diagnostic.List(namespaces, output.MaxListedNames), proxystate.MaxReportEntries),
+		Fix: "Fix the listed problems first, and test the tenant's other Services yourself.",
+	})
 }
 
 // proxyLine returns the row of a proxy in the table of "fairlead status".

@@ -23,6 +23,34 @@ func TestStuckDeletionIsUnhealthy(t *testing.T) {
 	}
 }
 
+func TestFullProxyReportIsListed(t *testing.T) {
+	for _, tt := range []struct {
+		degraded  int
+		truncated bool
+		want      bool
+	}{
+		{degraded: 498},
+		{degraded: 499, want: true},
+		{degraded: 500, want: true},
+		{truncated: true, want: true},
+	} {
+		o := clitest.BaseObjects(t)
+		proxy := o.Proxies[0]
+		o.Reports = []*v1alpha1.ProxyReport{{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: proxy.Name},
+			InstanceID: proxy.Status.InstanceID,
+			Degraded:   make([]v1alpha1.FrontendProblem, tt.degraded),
+			Truncated:  tt.truncated,
+		}}
+
+		problems := Summarize(o).Problems
+		got := slices.ContainsFunc(problems, func(p Problem) bool { return strings.Contains(p.Message, "ProxyReport in shop is full") })
+		if got != tt.want {
+			t.Errorf("%+v: got problems %+v", tt, problems)
+		}
+	}
+}
+
 func TestFailingWatchesOfManagerAreListed(t *testing.T) {
 	o := clitest.BaseObjects(t)
 	if v := Summarize(o); !v.Healthy {

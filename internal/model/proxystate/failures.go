@@ -8,6 +8,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
+// MaxReportEntries is the maximum length of each list in a ProxyReport.
+const MaxReportEntries = 500
+
 // Failure is a LoadBalancer or Route whose connections fail on one proxy.
 type Failure struct {
 	Namespace, LoadBalancer string
@@ -26,6 +29,20 @@ func (p *Proxy) ReportsFully(namespace string) bool {
 	}
 	report := p.Reports[namespace]
 	return report == nil || !report.Truncated
+}
+
+// FullReportNamespaces returns the sorted namespaces whose ProxyReport may omit problems because of
+// its size limit. Omitting Degraded entries does not set Truncated, so only the length of that list
+// shows it. A proxy that drops ConnectionsFailing warnings stops one entry below the limit.
+func (p *Proxy) FullReportNamespaces() []string {
+	var out []string
+	for namespace, report := range p.Reports {
+		if report.Truncated || len(report.Degraded) >= MaxReportEntries-1 {
+			out = append(out, namespace)
+		}
+	}
+	slices.Sort(out)
+	return out
 }
 
 // OwnFailures returns the traffic failures whose cause is the proxy's host or its network, sorted by

@@ -10,11 +10,12 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 )
 
 const (
 	// MaxEntries is the maximum length of each list in a ProxyReport.
-	MaxEntries = 500
+	MaxEntries = proxystate.MaxReportEntries
 	// UncheckedGracePeriod is how long a target may wait for its first health check before the
 	// ProxyReport lists the target as unchecked.
 	UncheckedGracePeriod = 2 * time.Second
