@@ -195,6 +195,8 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Announcer: announcements,
 		Repairers: repairers,
 		Tunnels:   tenantTunnels,
+
+		ReplyRoutingError: replies.Err,
 		Applied: func(config *lb.Config) {
 			replies.SetConfig(config)
 			logs.SetConfig(config)

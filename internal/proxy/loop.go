@@ -75,6 +75,8 @@ type loop struct {
 	diagnosed map[lb.ObjectRef]lb.Problem
 	// repairErr is why the proxy cannot restore its rules or addresses, or nil.
 	repairErr error
+	// replyRoutingErr is why the proxy cannot install its rules for replies, or nil.
+	replyRoutingErr error
 }
 
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
@@ -270,6 +272,8 @@ func (l *loop) newUpdate(self watch.SelfState) report.Update {
 		Generation:      l.store.Generation(),
 		Epoch:           l.store.Epoch(),
 		RepairError:     l.repairErr,
+
+		ReplyRoutingError: l.replyRoutingErr,
 	}
 	update := report.Update{State: state, Health: l.health.dirty}
 	if state.FromHub {

@@ -116,6 +116,8 @@ type Options struct {
 	Tunnels Tunnels
 	// Repairers are the components whose failed repairs make the proxy not ready.
 	Repairers []dataplane.Repairer
+	// ReplyRoutingError returns why the host's rules for replies cannot be installed. It may be nil.
+	ReplyRoutingError func() error
 	// Applied is called with each Config that the layer 4 data plane has applied. It must not block, and may be nil.
 	Applied func(*lb.Config)
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.

@@ -93,6 +93,9 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 	if len(p.o.Repairers) > 0 {
 		go l.watchRepairs(ctx)
 	}
+	if p.o.ReplyRoutingError != nil {
+		go l.watchError(ctx, p.o.ReplyRoutingError, l.setReplyRoutingError)
+	}
 
 	var running sync.WaitGroup
 	var loopErr error

@@ -60,6 +60,9 @@ type State struct {
 	HTTPError error
 	// RepairError is set if the proxy cannot restore its rules or addresses.
 	RepairError error
+	// ReplyRoutingError is set if the proxy cannot install its rules for replies. It affects neither
+	// readiness nor Fitness, because the host's own routes may deliver the replies.
+	ReplyRoutingError error
 }
 
 // Fitness returns whether the proxy as a whole can serve traffic, for its verdict. The HTTP data plane does

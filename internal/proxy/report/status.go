@@ -419,6 +419,10 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 	case stoppedServer >= 0:
 		p := r.state.Rejected[stoppedServer]
 		setReady(&st, metav1.ConditionFalse, p.Reason, "the proxy serves no HTTP port: "+p.Message)
+	case r.state.ReplyRoutingError != nil:
+		setReady(&st, metav1.ConditionTrue, ReasonServing, fmt.Sprintf(
+			"%s, but failed to install its reply routing rules, so replies can leave through the wrong NIC: %v",
+			r.servingMessage(), r.state.ReplyRoutingError))
 	default:
 		setReady(&st, metav1.ConditionTrue, ReasonServing, r.servingMessage())
 	}

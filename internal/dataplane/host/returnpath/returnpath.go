@@ -1,6 +1,7 @@
 package returnpath
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -30,6 +31,15 @@ const (
 // Router maintains the return paths of one host. The zero value is ready for use.
 type Router struct {
 	config atomic.Pointer[lb.Config]
+	err    atomic.Pointer[error]
+}
+
+// Err returns why Run cannot install the return paths, or nil. It is safe for concurrent use.
+func (r *Router) Err() error {
+	if err := r.err.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // SetConfig replaces the load balancers whose replies are routed. It does not block.
@@ -68,9 +78,16 @@ func (r *Router) Run(ctx context.Context, log *slog.Logger) {
 			}
 			p.table.disconnect()
 			if !errors.Is(err, netlink.ErrDumpInterrupted) {
+				p.failure = err
 				errorLog.Do(func() { log.Warn("failed to route replies through the receiving interface; retrying", "err", err) })
 			}
 		}
+
+		var failure error
+		for _, p := range pollers {
+			failure = cmp.Or(failure, p.failure)
+		}
+		r.err.Store(&failure)
 	}
 }
 
@@ -80,6 +97,8 @@ type poller struct {
 	config    *lb.Config
 	addresses addressCounts
 	nextSync  time.Time
+	// failure is the last error. It outlasts the polls that skip the sync.
+	failure error
 }
 
 // poll keeps the return paths of one IP family current. It writes changed load balancer addresses at once. Reading
@@ -95,6 +114,7 @@ func (p *poller) poll(config *lb.Config) error {
 		}
 	}
 	if len(p.addresses) == 0 {
+		p.failure = nil
 		return nil // Draining connections still need their paths.
 	}
 
@@ -104,6 +124,9 @@ func (p *poller) poll(config *lb.Config) error {
 		return nil
 	}
 	err := t.sync(p.addresses)
+	if err == nil {
+		p.failure = nil
+	}
 	pause := max(syncPauseFactor*time.Since(began), minSyncPause)
 	p.nextSync = time.Now().Add(min(pause, maxSyncPause))
 	return err
