@@ -117,6 +117,7 @@ func plan(s planInput) targetPlan {
 			delete(s.stopped, t.Address)
 			p.want = append(p.want, t.Target)
 			status.State = stateOf(registered[t.Address].Health)
+			status.Message = diagnostic.Message(registered[t.Address].Message)
 			p.inProgress = p.inProgress || status.State != contract.StateActive
 		default:
 			if known[t.Address] {

@@ -257,3 +257,14 @@ func TestMachineThatIsNotReadyServesOnlyWithoutAlternative(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanReportsWhyTargetIsUnhealthy(t *testing.T) {
+	const cause = "The zone is not enabled."
+	p := plan(planInput{
+		targets:    []desiredTarget{{Target: Target{Name: "a", Address: "10.0.0.1"}}},
+		registered: []TargetState{{Address: "10.0.0.1", Health: TargetUnhealthy, Message: cause}},
+	})
+	if len(p.targets) != 1 || p.targets[0].Message != cause {
+		t.Errorf("got %+v, want one target with the message %q", p.targets, cause)
+	}
+}

@@ -129,6 +129,8 @@ type State struct {
 type TargetState struct {
 	Address string       `json:"address"`
 	Health  TargetHealth `json:"health"`
+	// Message optionally explains why the target is unhealthy. It appears in status.targets.
+	Message string `json:"message,omitempty"`
 	// Connections is the number of open connections, or nil if the provider cannot count them.
 	Connections *int64 `json:"connections,omitempty"`
 	// Partial is true if the target is registered for only some of the ports. The controller then

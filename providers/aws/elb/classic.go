@@ -190,9 +190,10 @@ func (s *classicService) pools(ctx context.Context) ([]pool, error) {
 			_, err := s.api.DeregisterInstancesFromLoadBalancer(ctx, &elbv1.DeregisterInstancesFromLoadBalancerInput{LoadBalancerName: name, Instances: []types.Instance{{InstanceId: i.InstanceId}}})
 			return err
 		}}
+		t.description = aws.ToString(i.Description)
 		switch {
 		// This API has no state for draining. A draining instance stays InService with this description.
-		case aws.ToString(i.Description) == "Instance deregistration currently in progress.":
+		case t.description == "Instance deregistration currently in progress.":
 			t.health = provider.TargetDraining
 		case aws.ToString(i.State) == "InService":
 			t.health = provider.TargetActive

@@ -458,6 +458,7 @@ func (s *networkService) pool(ctx context.Context, g *targetGroup, vpcRanges fun
 			_, err := s.api.DeregisterTargets(ctx, &elbv2.DeregisterTargetsInput{TargetGroupArn: g.TargetGroupArn, Targets: []types.TargetDescription{*d.Target}})
 			return err
 		}}
+		t.description = aws.ToString(d.TargetHealth.Description)
 		switch h := d.TargetHealth; {
 		case h.Reason == types.TargetHealthReasonEnumNotRegistered:
 			continue

@@ -23,6 +23,8 @@ type registration struct {
 	id         string
 	health     provider.TargetHealth
 	deregister func(context.Context) error
+	// description is AWS's explanation of health. It may be empty.
+	description string
 }
 
 // readTargets returns the registered targets of each pool (a target group or a Classic Load Balancer), and the IP
@@ -61,6 +63,7 @@ func (t registration) address(instances map[string]string) string {
 // receives new connections in none. instances maps EC2 instance IDs to addresses.
 func targetStates(pools []pool, instances map[string]string) []provider.TargetState {
 	serving := map[string][]provider.TargetHealth{}
+	causes := map[string]string{}
 	for _, p := range pools {
 		for _, t := range p.targets {
 			all := serving[t.address(instances)]
@@ -68,6 +71,11 @@ func targetStates(pools []pool, instances map[string]string) []provider.TargetSt
 				all = append(all, t.health)
 			}
 			serving[t.address(instances)] = all
+
+			if t.health == provider.TargetUnhealthy {
+				// AWS lists the pools in no fixed order. Taking the maximum keeps the status stable.
+				causes[t.address(instances)] = max(causes[t.address(instances)], t.description)
+			}
 		}
 	}
 	var out []provider.TargetState
@@ -79,7 +87,7 @@ func targetStates(pools []pool, instances map[string]string) []provider.TargetSt
 		case len(all) < len(pools):
 			s.Health, s.Partial = provider.TargetAdding, true
 		case slices.Contains(all, provider.TargetUnhealthy):
-			s.Health = provider.TargetUnhealthy
+			s.Health, s.Message = provider.TargetUnhealthy, causes[address]
 		case slices.Contains(all, provider.TargetAdding):
 			s.Health = provider.TargetAdding
 		}
