@@ -185,3 +185,20 @@ func TestCommandsFailOnAMismatchedCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitReportsCauseIfFirstPollTimesOut(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+	}))
+	defer api.Close()
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	config := fmt.Appendf(nil, "current-context: c\ncontexts: [{name: c, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: %q}}]", api.URL)
+	if err := os.WriteFile(kubeconfig, config, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	_, _, err := run(t, "wait --service kube-system/internal-lb --timeout 200ms --kubeconfig "+kubeconfig)
+	if want := "Service kube-system/internal-lb cannot be read"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got error %v, want one with %q", err, want)
+	}
+}

@@ -91,10 +91,12 @@ func (in *invocation) wait(ctx context.Context, api *connection, services []serv
 		for i := range next {
 			next[i].missing = in.observe(ctx, api, &next[i], want)
 		}
-		if ctx.Err() != nil { // The interruption must not replace the real causes.
+		first := missing == nil
+		// An interrupted poll must not replace the causes that an earlier poll found. If the first poll
+		// is interrupted, its results are the only causes, so record them before returning.
+		if ctx.Err() != nil && !first {
 			return fmt.Errorf("the Services are not ready:\n%s", strings.Join(missing, "\n"))
 		}
-		first := missing == nil
 		missing = []string{}
 		rows := [][]string{{"NAMESPACE", "NAME", "ADDRESSES", "READY ENDPOINTS"}}
 		for i, s := range next {
