@@ -147,7 +147,7 @@ func (f *Input) describeBypass(g *Generated) (supplier, fix string) {
 	missing := i.missingSettings()
 	switch {
 	case len(missing) > 0:
-		return supplier, fmt.Sprintf("recreate the Cluster with %s in the %s", strings.Join(missing, ", "), i.Kind)
+		return supplier, rule.withCaveat(fmt.Sprintf("recreate the Cluster with %s in the %s", strings.Join(missing, ", "), i.Kind))
 	case rule.Alternative != "":
 		return supplier, "delete the LoadBalancer, then " + rule.Alternative
 	case i.provenance() == chosenByProvider:

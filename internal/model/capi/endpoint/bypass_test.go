@@ -63,3 +63,21 @@ func TestHostedControlPlaneBypassesLoadBalancer(t *testing.T) {
 	_, p := converge(t, Input{Cluster: test, ControlPlane: test, LoadBalancer: lb(up)})
 	assertEqual(t, "problems", reasons(p), []string{ReasonLoadBalancerBypassed})
 }
+
+func TestAdviceForAWSClusterWarnsAboutMachines(t *testing.T) {
+	for reason, c := range map[string]struct{ cluster, infraCluster HostPort }{
+		ReasonInfraManagesEndpoint: {cluster: vip},
+		ReasonLoadBalancerBypassed: {cluster: elb, infraCluster: elb},
+	} {
+		p := Decide(Input{
+			Cluster:      c.cluster,
+			LoadBalancer: lb(up),
+			InfraCluster: &InfraCluster{Group: infrastructure, Kind: "AWSCluster", Endpoint: c.infraCluster},
+		})
+
+		at := slices.Index(reasons(p), reason)
+		if at < 0 || !strings.Contains(p.Problems[at].Message, "creates no Machines") {
+			t.Errorf("got %+v, want %s with a warning about Machines", p.Problems, reason)
+		}
+	}
+}

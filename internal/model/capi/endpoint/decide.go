@@ -314,7 +314,8 @@ func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 				i.Kind, i.Name, i.Endpoint, value),
 		})
 	case len(missing) > 0:
-		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: to use Fairlead's endpoint instead, set %s", i.Kind, i.Name, strings.Join(missing, ", "))
+		fix := rule.withCaveat("to use Fairlead's endpoint instead, set " + strings.Join(missing, ", "))
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: %s", i.Kind, i.Name, fix)
 	case i.Endpoint.IsComplete():
 		p.addProblemFor(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
 	case p.Cluster.IsEmpty(): // Set the InfraCluster's endpoint only after the Cluster's. Otherwise Cluster API would copy it to the Cluster before Fairlead writes it.

@@ -41,6 +41,8 @@ type InfraRule struct {
 	// Settings lists the fields that must have their required values before Fairlead writes the
 	// control plane endpoint to the InfraCluster.
 	Settings []Setting
+	// Caveat is a clause that says when not to apply Settings, and what to do instead. It may be empty.
+	Caveat string
 	// Alternative is a clause that says how to use Fairlead with a kind that always creates its own
 	// endpoint. It may be empty.
 	Alternative string
@@ -57,9 +59,15 @@ const infrastructure = "infrastructure.cluster.x-k8s.io"
 // August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func InfraRules() []InfraRule {
 	return []InfraRule{
-		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{
-			{Field: "spec.controlPlaneLoadBalancer.loadBalancerType", Required: "disabled", Default: "classic"},
-		}, NetworkUsers: []string{"AWSNetworkLoadBalancer", "AWSELBClassicLoadBalancer"}},
+		{
+			Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate,
+			Settings: []Setting{
+				{Field: "spec.controlPlaneLoadBalancer.loadBalancerType", Required: "disabled", Default: "classic"},
+			},
+			Caveat: "Cluster API Provider AWS v2.13.0 creates no Machines with that setting, so for a kubeadm control plane " +
+				"keep its load balancer, which stays unused if the Cluster starts with Fairlead's endpoint in spec.controlPlaneEndpoint",
+			NetworkUsers: []string{"AWSNetworkLoadBalancer", "AWSELBClassicLoadBalancer"},
+		},
 		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{
 			{Field: "spec.controlPlaneEnabled", Required: "false", Default: "true"},
 		}},
@@ -109,6 +117,14 @@ func lookUpInfraRule(group, kind string) (rule InfraRule, known bool) {
 		}
 	}
 	return InfraRule{Group: group, Kind: kind, Policy: PolicyIgnore}, false
+}
+
+// withCaveat appends the rule's caveat, if any, to advice that recommends its settings.
+func (r InfraRule) withCaveat(advice string) string {
+	if r.Caveat == "" {
+		return advice
+	}
+	return advice + "; however, " + r.Caveat
 }
 
 // missingSettings returns the required settings that i lacks, formatted as field=value.
