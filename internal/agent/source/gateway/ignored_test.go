@@ -79,6 +79,20 @@ func TestEnvoyVariableInHeaderIsReported(t *testing.T) {
 	})
 }
 
+func TestKongPluginOfServiceIsReportedUntilRemoved(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.service, `metadata: {annotations: {konghq.com/plugins: login}}`)
+		s.expectRoute(conditionIgnored, "True/ProtectionIgnored", "konghq.com/plugins", "Service shop/web")
+
+		s.patch(s.service, `metadata: {annotations: {konghq.com/plugins: null}}`)
+		s.refresh(s.route)
+		if got := meta.FindStatusCondition(s.route.Status.Parents[0].Conditions, conditionIgnored); got != nil {
+			f.Errorf("got %+v after the annotation was removed", got)
+		}
+	})
+}
+
 func TestIgnoredSettingOfGatewayIsReported(t *testing.T) {
 	for want, patch := range map[string]string{
 		"defaultScope":              `spec: {defaultScope: All}`,

@@ -91,6 +91,7 @@ func TestChangedByUser(t *testing.T) {
 		"annotation":       {func(s *v1.Service) { s.Annotations = map[string]string{"a": "b"} }, true},
 		"status":           {func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}} }, false},
 		"owner annotation": {func(s *v1.Service) { s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: "x"} }, false},
+		"direct addresses": {func(s *v1.Service) { s.Annotations = map[string]string{v1alpha1.AnnotationDirectAddresses: "x"} }, false},
 		"finalizer":        {func(s *v1.Service) { s.Finalizers = []string{"x"}; s.ResourceVersion = "7" }, false},
 	} {
 		after := s.DeepCopy()
