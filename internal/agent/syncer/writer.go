@@ -130,65 +130,105 @@ func (w *Writer) PendingDeletion(cached client.Object) time.Duration {
 //
 // The Result is valid even if Apply returns an error.
 func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
-	var res Result
-	var podConflict error
-	apply := func(c Change) (wrote, inSync bool, err error) {
-		allowed, conflict, err := w.withoutForeignPods(ctx, c.Desired, set.Origins)
-		if err != nil {
-			return false, false, err
-		}
-		c.Desired = allowed
-		podConflict = cmp.Or(podConflict, conflict)
+	a := &applyCall{writer: w, set: set}
+	err := a.writeDependencies(ctx)
 
-		wrote, wait, err := w.apply(ctx, c, set.Origins...)
-		changed := wrote || wait > 0
-		res.Changed = res.Changed || changed && !c.Frequent
-		res.RequeueAfter = Soonest(res.RequeueAfter, wait)
-		return wrote, !changed && err == nil && conflict == nil && exists(c.Desired), err
-	}
-	var errs []error
-	var expired []client.Object
-	for _, c := range set.Dependencies {
-		wrote, _, err := apply(c)
-		errs = append(errs, err)
-		if isRejection(err) {
-			w.restrict(ctx, c)
-		}
-		if wrote && !c.Locked && exists(c.Desired) && retainedUntil(c.Desired) == "" && retainedUntil(c.Current) != "" {
-			expired = append(expired, c.Current)
-		}
-	}
-	// Clear the retain-until annotation, which is the deadline for removing the targets of missing
-	// Nodes. This needs a patch, because server-side apply keeps an annotation that an administrator
-	// has edited. Do so only if all TargetGroups were written. Otherwise, targets left over from a
-	// failed write would get a new deadline.
-	err := errors.Join(errs...)
-	for _, obj := range expired {
-		if err == nil {
-			err = w.setRetention(ctx, obj, nil)
-		}
-	}
 	primary := set.Primary
 	if err != nil {
-		primary, res.DependencyFailed = set.Fallback, true
+		a.result.DependencyFailed = true
+		primary = set.Fallback
 	}
 	if primary != nil {
-		_, inSync, primaryErr := apply(*primary)
-		res.InSync, err = inSync, cmp.Or(primaryErr, err)
-		if set.Closed != nil && (isRejection(primaryErr) || isNameConflict(primaryErr)) {
-			_, _, closeErr := apply(*set.Closed)
-			err = cmp.Or(closeErr, err)
+		if primaryErr := a.writePrimary(ctx, *primary); primaryErr != nil {
+			err = primaryErr // It takes precedence over the error of a dependency.
 		}
 	}
 	if set.Primary != nil && (isRejection(err) || primary == nil) {
 		w.restrict(ctx, *set.Primary)
 	}
-	err = cmp.Or(err, podConflict)
-	if err == nil && res.RequeueAfter == 0 {
+
+	if err == nil {
+		err = a.podConflict
+	}
+	if err == nil && a.result.RequeueAfter == 0 {
 		err = w.delete(ctx, set.Origins, set.Obsolete...)
 	}
-	res.RequeueAfter = Soonest(res.RequeueAfter, set.RequeueAfter)
-	return res, err
+	a.result.RequeueAfter = Soonest(a.result.RequeueAfter, set.RequeueAfter)
+	return a.result, err
+}
+
+// applyCall holds the state of one call to Writer.Apply.
+type applyCall struct {
+	writer *Writer
+	set    Objects
+	result Result
+	// podConflict is the first conflict that withoutForeignPods found. It stops no write, so Apply returns it
+	// only if nothing else failed.
+	podConflict error
+}
+
+// writeDependencies tries to write all Dependencies, and returns their joined errors.
+func (a *applyCall) writeDependencies(ctx context.Context) error {
+	var errs []error
+	var expired []client.Object
+	for _, c := range a.set.Dependencies {
+		wrote, _, err := a.write(ctx, c)
+		errs = append(errs, err)
+		if isRejection(err) {
+			a.writer.restrict(ctx, c)
+		}
+		if wrote && !c.Locked && exists(c.Desired) && retainedUntil(c.Desired) == "" && retainedUntil(c.Current) != "" {
+			expired = append(expired, c.Current)
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+
+	// Clear the retain-until annotation, which is the deadline for removing the targets of missing
+	// Nodes. This needs a patch, because server-side apply keeps an annotation that an administrator
+	// has edited. Do so only if all TargetGroups were written. Otherwise, targets left over from a
+	// failed write would get a new deadline.
+	for _, obj := range expired {
+		if err := a.writer.setRetention(ctx, obj, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writePrimary writes c, which is Primary or Fallback. If c is rejected or its name is taken, it writes Closed.
+// It returns the error of the last write that failed.
+func (a *applyCall) writePrimary(ctx context.Context, c Change) error {
+	_, inSync, err := a.write(ctx, c)
+	a.result.InSync = inSync
+
+	if a.set.Closed != nil && (isRejection(err) || isNameConflict(err)) {
+		if _, _, closeErr := a.write(ctx, *a.set.Closed); closeErr != nil {
+			return closeErr
+		}
+	}
+	return err
+}
+
+// write applies one change and updates a.result. inSync is true if the hub already had the desired object.
+func (a *applyCall) write(ctx context.Context, c Change) (wrote, inSync bool, err error) {
+	allowed, conflict, err := a.writer.withoutForeignPods(ctx, c.Desired, a.set.Origins)
+	if err != nil {
+		return false, false, err
+	}
+	c.Desired = allowed
+	a.podConflict = cmp.Or(a.podConflict, conflict)
+
+	wrote, wait, err := a.writer.apply(ctx, c, a.set.Origins...)
+	changed := wrote || wait > 0
+	if changed && !c.Frequent {
+		a.result.Changed = true
+	}
+	a.result.RequeueAfter = Soonest(a.result.RequeueAfter, wait)
+
+	inSync = !changed && err == nil && conflict == nil && exists(c.Desired)
+	return wrote, inSync, err
 }
 
 // apply writes or deletes one object. It skips a write if the hub already has the desired content, or if the

@@ -16,7 +16,7 @@ import (
 )
 
 // apply calls write for each hub object of the pass's subjects, after those that it refers to.
-func (p *pass) apply(ctx context.Context, write func(*pass, context.Context, syncer.Change)) {
+func (p *reconcilePass) apply(ctx context.Context, write func(*reconcilePass, context.Context, syncer.Change)) {
 	dependencies := p.dependencyChanges()
 	changes := slices.Concat(p.obsoleteRouteChanges(), p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), p.routeChanges())
 
@@ -51,7 +51,7 @@ func changeID(change syncer.Change) objectID {
 }
 
 // writeUnlessWaiting makes a change, unless the hub has rejected it and its retry is not due.
-func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
+func (p *reconcilePass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 	id := changeID(change)
 	if wait := p.retries.Remaining(id, change); wait > 0 {
 		p.outcome.requeue(wait)
@@ -73,7 +73,7 @@ func (p *pass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 
 // write creates, updates or deletes one hub object. If the hub rejects an edit that tightens access to a Route, it
 // writes the fallback: the current Route without the access that the edit takes away.
-func (p *pass) write(ctx context.Context, change syncer.Change) error {
+func (p *reconcilePass) write(ctx context.Context, change syncer.Change) error {
 	objects := syncer.Objects{Primary: &change, Origins: p.desired.origins[change.Desired]}
 	if change.Desired == nil {
 		objects.Origins = []string{syncer.OriginOf(change.Current)} // Obsolete objects are selected by origin, not by name.
@@ -96,7 +96,7 @@ func (p *pass) write(ctx context.Context, change syncer.Change) error {
 }
 
 // dependencyChanges returns the changes to RouteCertificates and TargetGroups.
-func (p *pass) dependencyChanges() (changes []syncer.Change) {
+func (p *reconcilePass) dependencyChanges() (changes []syncer.Change) {
 	for name := range p.model.certificateUsers {
 		changes = append(changes, syncer.Change{Desired: p.model.certificates[name], Current: p.model.hub.certificates[name]})
 	}
@@ -110,7 +110,7 @@ func (p *pass) dependencyChanges() (changes []syncer.Change) {
 
 // loadBalancerChanges returns the writes for the Gateways' LoadBalancers. It omits an update that waits for a
 // backend, unless that update refuses connections which are forwarded now.
-func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
+func (p *reconcilePass) loadBalancerChanges() (changes []syncer.Change) {
 	for _, g := range p.model.gateways {
 		next := p.desired.loadBalancers[g.hubID()]
 		if next == nil {
@@ -129,7 +129,7 @@ func (p *pass) loadBalancerChanges() (changes []syncer.Change) {
 // removalChanges returns the next step in replacing a Gateway's LoadBalancer, usually because its class has changed.
 // The deletion waits until the Gateway's status shows no address, because the new LoadBalancer would request that
 // address again. If the edit also restricts access, the old LoadBalancer loses its ports in the meantime.
-func (p *pass) removalChanges(g *gateway) []syncer.Change {
+func (p *reconcilePass) removalChanges(g *gateway) []syncer.Change {
 	_, wait, stale := p.statusWrites.Pending(g.GetUID(), g.Object)
 	if stale {
 		p.outcome.requeue(wait)
@@ -147,7 +147,7 @@ func (p *pass) removalChanges(g *gateway) []syncer.Change {
 	return nil
 }
 
-func (p *pass) routeChanges() (changes []syncer.Change) {
+func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
 	for id, next := range p.desired.routes {
 		current := findOwn(p.model.hub.routes, id)
 		if !p.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
@@ -157,7 +157,7 @@ func (p *pass) routeChanges() (changes []syncer.Change) {
 	return changes
 }
 
-func (p *pass) obsoleteRouteChanges() (changes []syncer.Change) {
+func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
 	for subject := range p.model.affected {
 		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hub, subject) {
 			if p.desired.routes[hubIDOf(current)] == nil {
@@ -171,7 +171,7 @@ func (p *pass) obsoleteRouteChanges() (changes []syncer.Change) {
 // obsoleteLoadBalancerChanges deletes the LoadBalancers that the model does not need. If a Gateway has
 // vanished without an observed deletion, its cluster may have been restored from a backup. Its
 // LoadBalancer then loses its ports, but keeps its address for the retention period.
-func (p *pass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
+func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
 	for _, current := range p.model.hub.loadBalancers {
 		if p.desired.loadBalancers[hubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
@@ -196,7 +196,7 @@ func (p *pass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
 }
 
 // isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
-func (p *pass) isAbandoned(l *clusterv1.LoadBalancer) bool {
+func (p *reconcilePass) isAbandoned(l *clusterv1.LoadBalancer) bool {
 	key, _ := routing.Origin(kindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
 	stillExists := p.model.configuration[reference{kindGateway, key}] != nil

@@ -49,7 +49,7 @@ func (s *source) listCompanions(ctx context.Context, original string) (map[synce
 }
 
 // collect deletes the certificates, TargetGroups and companion Services that the pass's subjects do not need.
-func (p *pass) collect(ctx context.Context) {
+func (p *reconcilePass) collect(ctx context.Context) {
 	expired := p.trackUnused(allGateways, p.model.unusedByGateways())
 	for subject := range p.model.affected {
 		if subject.kind == kindService {
@@ -69,13 +69,13 @@ func (p *pass) collect(ctx context.Context) {
 		}
 		return
 	}
-	inParallel(ctx, p, expired, func(p *pass, ctx context.Context, o client.Object) {
+	inParallel(ctx, p, expired, func(p *reconcilePass, ctx context.Context, o client.Object) {
 		p.outcome.fail(p.deleteUnused(ctx, o))
 	})
 }
 
 // unusedByService returns the TargetGroups and companions of a Service that none of its ports needs.
-func (p *pass) unusedByService(ctx context.Context, subject reference) (unused []client.Object, err error) {
+func (p *reconcilePass) unusedByService(ctx context.Context, subject reference) (unused []client.Object, err error) {
 	podSets := sets.New[string]()
 	companionNames := sets.New[string]()
 	if used := p.model.services[subject.key]; used != nil {
@@ -139,7 +139,7 @@ func (h *hubState) certificatesInRoutes() sets.Set[string] {
 
 // trackUnused records since when each of a subject's objects has been unused. It returns those that have been
 // unused for unusedPeriod and can be deleted, and requeues the subject for the others.
-func (p *pass) trackUnused(subject reference, unused []client.Object) (expired []task[client.Object]) {
+func (p *reconcilePass) trackUnused(subject reference, unused []client.Object) (expired []task[client.Object]) {
 	if len(unused) == 0 {
 		delete(p.unusedSince, subject)
 		return nil
@@ -173,7 +173,7 @@ func (h *hubState) waitsForProxies() bool {
 	return false
 }
 
-func (p *pass) deleteUnused(ctx context.Context, o client.Object) error {
+func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error {
 	if companion, ok := o.(*v1.Service); ok {
 		return p.resolver.Release(ctx, keyOf(companion), kindService, companion.Labels[routing.LabelBackend])
 	}

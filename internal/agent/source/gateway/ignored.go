@@ -215,7 +215,7 @@ func (r *route) defaultScope() gwv1.GatewayDefaultScope {
 }
 
 // reportIgnored adds a condition and emits an event, unless nothing is ignored.
-func (p *pass) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored ignoredSettings) {
+func (p *reconcilePass) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored ignoredSettings) {
 	if len(ignored) == 0 {
 		return
 	}

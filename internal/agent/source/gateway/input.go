@@ -58,7 +58,7 @@ func objectsOf[T client.Object](objects map[reference]client.Object) (found []T)
 	return found
 }
 
-// buildModel reads all Gateway API objects and the source's hub objects into a new model. newPass calls it when there
+// buildModel reads all Gateway API objects and the source's hub objects into a new model. newReconcilePass calls it when there
 // is no model, or when updateModel cannot apply a change in place. Every object is marked as affected, so the pass
 // processes all of them.
 func (s *source) buildModel(ctx context.Context, installed installation, hubReader client.Reader) (*model, error) {

@@ -53,7 +53,7 @@ func (r resolution) sameForRoutes(other resolution) bool {
 
 // resolvePorts finds the targets of the affected Services, and adds the routes to the pass for which that
 // makes a difference. Ports that need no write go first, so that slow writes delay only their own routes.
-func (p *pass) resolvePorts(ctx context.Context) {
+func (p *reconcilePass) resolvePorts(ctx context.Context) {
 	var known, others []task[*servicePort]
 	before := map[*servicePort]resolution{}
 	for key, used := range p.model.affectedServices() {
@@ -76,7 +76,7 @@ func (p *pass) resolvePorts(ctx context.Context) {
 		}
 	}
 	p.previousServices = p.model.services
-	inParallel(ctx, p, append(known, others...), (*pass).resolvePort)
+	inParallel(ctx, p, append(known, others...), (*reconcilePass).resolvePort)
 
 	for port, previous := range before {
 		if port.sameForRoutes(previous) {
@@ -91,7 +91,7 @@ func (p *pass) resolvePorts(ctx context.Context) {
 
 // previousResolution returns the targets that the previous pass found for a Service port, even if the model has been
 // rebuilt since. resolvePorts compares them with the new ones to find the routes that need an update.
-func (p *pass) previousResolution(port *servicePort) resolution {
+func (p *reconcilePass) previousResolution(port *servicePort) resolution {
 	used := p.previousServices[keyOf(port.service)]
 	if used == nil || used.ports[port.id] == nil {
 		return resolution{}
@@ -102,7 +102,7 @@ func (p *pass) previousResolution(port *servicePort) resolution {
 // resolvePort finds the targets for a Service port that routes refer to, and stores them in port. The resolver may
 // write a companion, which is an extra Service that provides a node port. After an error, port stays unresolved, and
 // the hub objects that use it wait unless they tighten access.
-func (p *pass) resolvePort(ctx context.Context, port *servicePort) {
+func (p *reconcilePass) resolvePort(ctx context.Context, port *servicePort) {
 	request := routing.Request{
 		Service:    port.service,
 		Port:       port.port,

@@ -73,12 +73,12 @@ func (s *source) Controllers() []syncer.Controller {
 func (s *source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	s.passMu.Lock()
 	defer s.passMu.Unlock()
-	p, err := s.newPass(ctx, s.Hub)
+	p, err := s.newReconcilePass(ctx, s.Hub)
 	if p == nil {
 		return reconcile.Result{}, err
 	}
 
-	p.apply(ctx, (*pass).writeUnlessWaiting)
+	p.apply(ctx, (*reconcilePass).writeUnlessWaiting)
 	p.collect(ctx)
 	p.writeStatus(ctx)
 	return reconcile.Result{RequeueAfter: s.agenda.nextDelay()}, s.agenda.err()
@@ -97,12 +97,12 @@ func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
 	// The events of the cache cannot update a model that was read from the API server.
 	s.model = nil
 	defer s.requestRebuild()
-	p, err := s.newPass(ctx, s.HubLive)
+	p, err := s.newReconcilePass(ctx, s.HubLive)
 	if p == nil {
 		return false, err
 	}
 
-	p.apply(ctx, func(p *pass, ctx context.Context, change syncer.Change) {
+	p.apply(ctx, func(p *reconcilePass, ctx context.Context, change syncer.Change) {
 		p.outcome.fail(syncer.IgnorePermanent(p.write(ctx, change)))
 	})
 	return !s.agenda.isIncomplete(), s.agenda.err()

@@ -30,7 +30,7 @@ type statusUpdate = task[client.Object]
 
 // writeStatus updates the subjects whose status is outdated. Routes come last, because their status
 // depends on that of their listeners.
-func (p *pass) writeStatus(ctx context.Context) {
+func (p *reconcilePass) writeStatus(ctx context.Context) {
 	updates := slices.Concat(
 		p.model.gatewayClassUpdates(),
 		p.gatewayUpdates(),
@@ -39,13 +39,13 @@ func (p *pass) writeStatus(ctx context.Context) {
 		p.model.routePolicyUpdates(),
 		p.routeUpdates(),
 	)
-	inParallel(ctx, p, updates, (*pass).updateStatus)
+	inParallel(ctx, p, updates, (*reconcilePass).updateStatus)
 	p.reportUnreadableGrants()
 }
 
 // updateStatus writes the status of o, unless the cache lacks the agent's previous write. A conflict
 // needs no retry, because the change that caused it starts another pass.
-func (p *pass) updateStatus(ctx context.Context, o client.Object) {
+func (p *reconcilePass) updateStatus(ctx context.Context, o client.Object) {
 	_, wait, stale := p.statusWrites.Pending(o.GetUID(), o)
 	if stale {
 		p.outcome.requeue(wait)
@@ -66,7 +66,7 @@ func (p *pass) updateStatus(ctx context.Context, o client.Object) {
 
 // emitNewWarning emits an event unless warning is nil or in the old conditions. A warning appears only
 // as the message of a true condition, which is easy to miss.
-func (p *pass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diagnostic.Problem) {
+func (p *reconcilePass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diagnostic.Problem) {
 	if warning == nil {
 		return
 	}
@@ -118,7 +118,7 @@ func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 
 // gatewayUpdates returns copies of the Gateways whose status is outdated, with the new status. If only attachedRoutes
 // has changed, it allows one write per countInterval, so that creating many routes does not cause a write for each.
-func (p *pass) gatewayUpdates() (updates []statusUpdate) {
+func (p *reconcilePass) gatewayUpdates() (updates []statusUpdate) {
 	previous := p.statusWrittenAt
 	p.statusWrittenAt = map[types.UID]time.Time{}
 	for _, g := range p.model.gateways {
@@ -149,7 +149,7 @@ func equalButForCounts(old, next gwv1.GatewayStatus) bool {
 	return equality.Semantic.DeepEqual(old, next)
 }
 
-func (p *pass) listenerSetUpdates() (updates []statusUpdate) {
+func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
 	for _, g := range p.model.gateways {
 		for _, set := range g.listenerSets {
 			o := set.Object.(*gwv1.ListenerSet)
@@ -178,7 +178,7 @@ func (m *model) policyUpdates() (updates []statusUpdate) {
 
 // routeUpdates returns copies of the routes whose status.parents is outdated, with the new status. It checks the
 // routes that this pass affects, and all attached TCPRoutes and UDPRoutes.
-func (p *pass) routeUpdates() (updates []statusUpdate) {
+func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
 	routes := affectedAmong(p.model, p.model.routes)
 	for _, r := range p.model.layer4Routes() {
 		routes[r.subject()] = r

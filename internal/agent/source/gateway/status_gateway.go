@@ -16,7 +16,7 @@ const maxListedListeners = 8
 
 // gatewayStatus returns the status of a Gateway. It is Programmed if no listener is pending and at least
 // one serves, even if others are invalid.
-func (p *pass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
+func (p *reconcilePass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	listeners, listenersNotReady := p.listenerStatuses(g.parent, g.status.Listeners)
 	addresses := g.assignedAddresses()
 
@@ -160,7 +160,7 @@ func (c *conditionList) addParentAccepted(p *parent) {
 	c.add(conditionAccepted, metav1.ConditionTrue, string(gwv1.GatewayReasonListenersNotValid), message)
 }
 
-func (p *pass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
+func (p *reconcilePass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
 	var oldListeners []gwv1.ListenerStatus
 	for _, entry := range old.Listeners {
 		oldListeners = append(oldListeners, gwv1.ListenerStatus(entry))

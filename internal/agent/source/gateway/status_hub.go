@@ -15,7 +15,7 @@ import (
 )
 
 // hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
-func (p *pass) hubRouteProblem(id hubID) (problem, warning *diagnostic.Problem) {
+func (p *reconcilePass) hubRouteProblem(id hubID) (problem, warning *diagnostic.Problem) {
 	current := findOwn(p.model.hub.routes, id)
 	if problem := p.writeProblem(p.desired.routes[id], current); problem != nil {
 		return problem, nil
@@ -36,7 +36,7 @@ func dnsProblem(route *v1alpha1.Route) *diagnostic.Problem {
 }
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
-func (p *pass) loadBalancerProblem(g *gateway) (problem, warning *diagnostic.Problem) {
+func (p *reconcilePass) loadBalancerProblem(g *gateway) (problem, warning *diagnostic.Problem) {
 	if problem := p.writeProblem(p.desired.loadBalancers[g.hubID()], g.current); problem != nil {
 		return problem, nil
 	}
@@ -62,7 +62,7 @@ func concernsAddress(warning *diagnostic.Problem) bool {
 }
 
 // writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.
-func (p *pass) writeProblem(desired, current client.Object) *diagnostic.Problem {
+func (p *reconcilePass) writeProblem(desired, current client.Object) *diagnostic.Problem {
 	if syncer.Matches(current, desired) {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (p *pass) writeProblem(desired, current client.Object) *diagnostic.Problem 
 
 // conditionProblem returns why a condition of a hub object is not true. It hides the reasons that every
 // change goes through until they have lasted for syncer.ReportDelay.
-func (p *pass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
+func (p *reconcilePass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
 	condition := conditions.Current(list, conditionType, o.GetGeneration())
 	if condition == nil {
 		p.outcome.requeue(syncer.ReportDelay)

@@ -11,7 +11,7 @@ import (
 
 // listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
 // the parent's own Programmed condition.
-func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
+func (p *reconcilePass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
 	var problems []*diagnostic.Problem
 	for _, l := range of.listeners {
 		var oldConditions []metav1.Condition
@@ -36,7 +36,7 @@ func (p *pass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses
 
 // setListenerProblem records why l does not serve traffic, and requests a pass for the routes whose status
 // may change as a result.
-func (p *pass) setListenerProblem(l *listener, problem *diagnostic.Problem) {
+func (p *reconcilePass) setListenerProblem(l *listener, problem *diagnostic.Problem) {
 	previous := l.notProgrammed
 	l.notProgrammed = problem
 	if ptr.Equal(previous, problem) {
@@ -85,7 +85,7 @@ func (l *listener) status(old []metav1.Condition, notProgrammed *diagnostic.Prob
 }
 
 // listenerProblem returns why a listener does not serve traffic.
-func (p *pass) listenerProblem(l *listener) *diagnostic.Problem {
+func (p *reconcilePass) listenerProblem(l *listener) *diagnostic.Problem {
 	if l.conflict != nil {
 		return l.conflict
 	}
@@ -103,7 +103,7 @@ func (p *pass) listenerProblem(l *listener) *diagnostic.Problem {
 }
 
 // listenerHubProblem returns the first problem among the hub objects that a valid listener needs.
-func (p *pass) listenerHubProblem(l *listener) *diagnostic.Problem {
+func (p *reconcilePass) listenerHubProblem(l *listener) *diagnostic.Problem {
 	if problem, _ := p.loadBalancerProblem(l.parent.gateway); problem != nil {
 		return problem
 	}

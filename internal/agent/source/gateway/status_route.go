@@ -19,7 +19,7 @@ import (
 
 // routeParents returns a route's status.parents. It keeps the entries of other controllers, and the
 // order of the existing ones.
-func (p *pass) routeParents(r *route, old []gwv1.RouteParentStatus) []gwv1.RouteParentStatus {
+func (p *reconcilePass) routeParents(r *route, old []gwv1.RouteParentStatus) []gwv1.RouteParentStatus {
 	next := []gwv1.RouteParentStatus{}
 	for _, entry := range old {
 		stillAttached := slices.ContainsFunc(r.attachments, func(a attachment) bool { return a.hasEntry(entry) })
@@ -48,7 +48,7 @@ func (a attachment) hasEntry(entry gwv1.RouteParentStatus) bool {
 // attachmentConditions returns the conditions for one entry of a route's status.parents: whether the parent accepts
 // the route, whether its references are valid, and whether the proxies serve it. It also emits events for new
 // warnings. old holds the entry's current conditions.
-func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []metav1.Condition {
+func (p *reconcilePass) attachmentConditions(a attachment, old []metav1.Condition) []metav1.Condition {
 	b := a.binding
 	rejected := firstProblem(a.rejected, b.rejected)
 	conditions := newConditionList(b.route, old)
@@ -94,7 +94,7 @@ func (p *pass) attachmentConditions(a attachment, old []metav1.Condition) []meta
 
 // attachmentProblem returns why an accepted route gets no traffic through a parent, and what is degraded
 // in the hub if it does. One working listener is enough.
-func (p *pass) attachmentProblem(a attachment) (problem, warning *diagnostic.Problem) {
+func (p *reconcilePass) attachmentProblem(a attachment) (problem, warning *diagnostic.Problem) {
 	b := a.binding
 	for _, l := range a.listeners {
 		problem = firstProblem(l.notProgrammed, l.checkSuperseded(b.route))
@@ -114,7 +114,7 @@ func (p *pass) attachmentProblem(a attachment) (problem, warning *diagnostic.Pro
 }
 
 // nodePortProblem returns a problem while the agent waits for the node port of a backend.
-func (p *pass) nodePortProblem(b *binding) *diagnostic.Problem {
+func (p *reconcilePass) nodePortProblem(b *binding) *diagnostic.Problem {
 	waits := p.opensNodePort(b)
 	for _, used := range b.backends {
 		if wait := p.NodePortWait(used.port.NodePort); wait > 0 {
@@ -129,7 +129,7 @@ func (p *pass) nodePortProblem(b *binding) *diagnostic.Problem {
 }
 
 // opensNodePort reports whether the Route of b lacks the targets of a backend until a probe ends.
-func (p *pass) opensNodePort(b *binding) bool {
+func (p *reconcilePass) opensNodePort(b *binding) bool {
 	return p.desired.opening[p.desired.routes[b.hubID()]] > 0
 }
 

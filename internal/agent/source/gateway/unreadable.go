@@ -54,7 +54,7 @@ func checkGrantReadable(grant *gwv1.ReferenceGrant) *diagnostic.Problem {
 }
 
 // reportUnreadableGrants emits events, because a ReferenceGrant has no status.
-func (p *pass) reportUnreadableGrants() {
+func (p *reconcilePass) reportUnreadableGrants() {
 	for _, o := range affectedAmong(p.model, p.model.configuration) {
 		if grant, ok := o.(*gwv1.ReferenceGrant); ok {
 			p.emitNewWarning(kindGrant, grant, nil, checkGrantReadable(grant))

@@ -20,24 +20,28 @@ const (
 	maxErrors = 3
 )
 
-// pass is one run from the input to the status.
-type pass struct {
+// reconcilePass holds the state of one run of source.Reconcile or source.Resync, which this package calls a
+// pass. Its methods are the steps of that run: resolve the backends, write the desired objects to the hub,
+// delete unused ones, and update the status of the Gateway API objects. State that outlives a pass, such as
+// the model, belongs to source.
+type reconcilePass struct {
 	*source
 	desired *desired
-	// outcome is that of allGateways, except in the result of about.
+	// outcome records errors and requeue delays for one subject. That is allGateways, unless this
+	// reconcilePass is a copy made by about.
 	outcome outcome
 }
 
 // about returns a copy of p whose delays and errors make a later pass return to subject.
-func (p *pass) about(subject reference) *pass {
+func (p *reconcilePass) about(subject reference) *reconcilePass {
 	narrowed := *p
 	narrowed.outcome.subject = subject
 	return &narrowed
 }
 
-// newPass computes the desired state of the hub, which it reads from hubReader. It returns nil without
-// an error while the installed kinds or the Tenant are unknown. Their arrival requests another pass.
-func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, error) {
+// newReconcilePass computes the desired state of the hub, which it reads from hubReader. It returns nil
+// without an error while the installed kinds or the Tenant are unknown. Their arrival requests another pass.
+func (s *source) newReconcilePass(ctx context.Context, hubReader client.Reader) (*reconcilePass, error) {
 	changed := s.inbox.take()
 	installed := s.installed.Load()
 	if installed == nil || s.Defaults.Tenant() == nil {
@@ -55,7 +59,7 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 	}
 	s.agenda.begin(s.model.affected)
 
-	p := &pass{source: s, outcome: outcome{agenda: &s.agenda, subject: allGateways}}
+	p := &reconcilePass{source: s, outcome: outcome{agenda: &s.agenda, subject: allGateways}}
 	p.resolvePorts(ctx)
 	p.desired = s.model.desired(s.KubeProxyWait, s.postponements)
 	p.keepLoadedCopies(ctx)
@@ -69,7 +73,7 @@ func (s *source) newPass(ctx context.Context, hubReader client.Reader) (*pass, e
 	return p, nil
 }
 
-func (p *pass) completeLater(subject reference, wait time.Duration) {
+func (p *reconcilePass) completeLater(subject reference, wait time.Duration) {
 	result := p.about(subject).outcome
 	result.markIncomplete()
 	result.requeue(wait)
@@ -77,7 +81,7 @@ func (p *pass) completeLater(subject reference, wait time.Duration) {
 
 // keepLoadedCopies handles RouteCertificates whose name has changed while their data has not. The desired Routes keep
 // the old name until the proxies have had time to load the new copy.
-func (p *pass) keepLoadedCopies(ctx context.Context) {
+func (p *reconcilePass) keepLoadedCopies(ctx context.Context) {
 	for id, next := range p.desired.routes {
 		wait, err := p.resolver.KeepLoadedCopies(ctx, findOwn(p.model.hub.routes, id), next, p.model.certificates)
 		result := p.about(subjectOf(next)).outcome
@@ -97,7 +101,7 @@ type task[T any] struct {
 
 // inParallel calls do for the tasks, and reports whether it started all calls within writeBudget. It
 // leaves the others to the next pass.
-func inParallel[T any](ctx context.Context, p *pass, tasks []task[T], do func(*pass, context.Context, T)) bool {
+func inParallel[T any](ctx context.Context, p *reconcilePass, tasks []task[T], do func(*reconcilePass, context.Context, T)) bool {
 	budget, cancel := context.WithTimeout(ctx, writeBudget)
 	defer cancel()
 	started := make([]bool, len(tasks))
