@@ -193,22 +193,7 @@ func (k *Allocator) swap(n ipam.Request) bool {
 
 // Release releases all addresses of a LoadBalancer. If it returns nil, the release is persisted.
 func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
-	k.mu.Lock()
-	delete(k.waiters, ref)
-	delete(k.partial, ref)
-	names := k.unwrittenFor(ref)
-	for _, e := range k.allocations.HeldBy(ref) {
-		if !slices.Contains(names, e.Name) {
-			names = append(names, e.Name)
-		}
-	}
-	k.unlockAndNotify()
-	for _, name := range names {
-		if err := k.leave(ctx, name, ref, k.Reservation); err != nil {
-			return err
-		}
-	}
-	return nil
+	return k.releaseFor(ctx, ref, servedByProxies, servedByProvider)
 }
 
 // Move stops this hub from reallocating the addresses of a LoadBalancer that clusterctl has moved

@@ -3,6 +3,7 @@ package allocator
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -49,30 +50,30 @@ func (k *Allocator) ReleaseExternal(ctx context.Context, ref ipam.Ref) error {
 	return k.releaseFor(ctx, ref, servedByProvider)
 }
 
-// releaseFor releases those addresses of a LoadBalancer that the given server serves, including allocations
-// that are not written yet. It also removes a queued request for that server.
-func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, by server) error {
+// releaseFor releases those addresses of a LoadBalancer that one of the servers serves, including allocations
+// that are not written yet. It also removes a queued request for those servers.
+func (k *Allocator) releaseFor(ctx context.Context, ref ipam.Ref, servers ...server) error {
 	k.mu.Lock()
 	for _, queue := range []map[ipam.Ref]waiter{k.waiters, k.partial} {
-		if w, queued := queue[ref]; queued && w.server() == by {
+		if w, queued := queue[ref]; queued && slices.Contains(servers, w.server()) {
 			delete(queue, ref)
 		}
 	}
 
-	names := map[string]struct{}{}
+	var names []string
 	for _, name := range k.unwrittenFor(ref) {
-		if e, _ := k.allocations.Get(name); serverOf(e) == by {
-			names[name] = struct{}{}
+		if e, _ := k.allocations.Get(name); slices.Contains(servers, serverOf(e)) {
+			names = append(names, name)
 		}
 	}
 	for _, e := range k.allocations.HeldBy(ref) {
-		if serverOf(e) == by {
-			names[e.Name] = struct{}{}
+		if slices.Contains(servers, serverOf(e)) && !slices.Contains(names, e.Name) {
+			names = append(names, e.Name)
 		}
 	}
 	k.unlockAndNotify()
 
-	for name := range names {
+	for _, name := range names {
 		if err := k.leave(ctx, name, ref, k.Reservation); err != nil {
 			return err
 		}

@@ -35,36 +35,50 @@ type Version struct {
 	HasWarning bool
 }
 
+// skippedChange tracks which proxies were skipped for the latest version of one object.
 type skippedChange struct {
 	Version
-	// lacking names the proxies that were unreachable and have not applied the change since. exposed names
-	// those among them that clients may still reach.
-	lacking, exposed []string
-	// isUndecided is true if a proxy has not applied the change, and has not renewed its Lease since this
-	// manager started. It may yet turn out to be unreachable.
-	isUndecided bool
+	// lacking names the proxies that were unreachable and have not applied the change since.
+	lacking []string
+	// exposed names the proxies in lacking that clients may still reach. The warning lists these.
+	exposed []string
+	// hasUnverifiedProxy is true if a proxy has not applied the change, and has not renewed its Lease since
+	// this manager started. It may yet turn out to be unreachable.
+	hasUnverifiedProxy bool
 }
 
-func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.isUndecided }
+// isSettled reports whether the object no longer needs to be tracked.
+func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.hasUnverifiedProxy }
+
+// wasSkipped reports whether the manager has stopped waiting for p, a proxy that has not applied the change.
+func (c *skippedChange) wasSkipped(p *proxystate.Proxy) bool {
+	if !p.Live || slices.Contains(c.lacking, p.Name) {
+		return true
+	}
+	// After a restart, the manager counts an old Lease as live at first. Until the proxy renews it, the
+	// existing warning is the only sign that the previous manager skipped the proxy.
+	return p.Unverified() && c.HasWarning
+}
 
 // update recomputes which of the pool's proxies were skipped, and reports whether c.exposed has changed. A
 // proxy that becomes reachable again stays in the lists until it has applied the change.
 func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	var lacking, exposed []string
-	c.isUndecided = false
+	c.hasUnverifiedProxy = false
 	for _, p := range proxies {
 		// A proxy that has never registered has no configuration.
 		if p.OutOfService || p.InstanceID == "" || p.Applied.Reaches(c.Need) {
 			continue
 		}
-		if wasSkipped := !p.Live || slices.Contains(c.lacking, p.Name) || p.Unverified() && c.HasWarning; !wasSkipped {
-			c.isUndecided = c.isUndecided || p.Unverified()
-			continue
-		}
 
-		lacking = append(lacking, p.Name)
-		if p.MayHaveTraffic(c.Announce, proxies) {
-			exposed = append(exposed, p.Name)
+		switch {
+		case c.wasSkipped(p):
+			lacking = append(lacking, p.Name)
+			if p.MayHaveTraffic(c.Announce, proxies) {
+				exposed = append(exposed, p.Name)
+			}
+		case p.Unverified():
+			c.hasUnverifiedProxy = true
 		}
 	}
 

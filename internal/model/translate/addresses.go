@@ -130,9 +130,19 @@ func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallo
 	return used[:len(used)-overLimit], disallowed, overLimit
 }
 
-// NodeAddresses returns the addresses of the hub's Nodes that a Tenant may use, and the other addresses that it
-// may use among the targets of its groups of Nodes. Both are sorted.
-func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) (hub, listed []netip.Addr) {
+// NodeAddresses returns the addresses of a Tenant's Nodes, which the manager's allocator must not give to a
+// LoadBalancer if an AddressPool includes them. groups holds the Tenant's TargetGroups of Nodes and Machines.
+//
+// There are two lists, because the allocator trusts them differently (see ipam.Hosts):
+//
+//   - trusted holds the addresses of the hub's Nodes that the Tenant may use. The manager has recorded them in
+//     the Tenant's status.
+//   - claimed holds the other addresses in groups. A tenant could list false ones to exhaust a pool, so the
+//     allocator skips only a limited number of them.
+//
+// Both lists are sorted, and omit addresses that the Tenant may not use as targets.
+func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGroup]) (trusted, claimed []netip.Addr) {
+	var listed []netip.Addr
 	for g := range groups {
 		for i := range g.Spec.Targets {
 			v4, v6 := g.Spec.Targets[i].IPs()
@@ -146,9 +156,11 @@ func NodeAddresses(tenant *v1alpha1.Tenant, groups iter.Seq[*v1alpha1.TargetGrou
 		slices.SortFunc(addresses, netip.Addr.Compare)
 		return slices.Compact(addresses)
 	}
-	hub = usable(slices.Clone(allowed.hubNodes))
-	return hub, slices.DeleteFunc(usable(listed), func(a netip.Addr) bool {
-		_, inHub := slices.BinarySearchFunc(hub, a, netip.Addr.Compare)
-		return inHub
+
+	trusted = usable(slices.Clone(allowed.hubNodes))
+	claimed = slices.DeleteFunc(usable(listed), func(a netip.Addr) bool {
+		_, isTrusted := slices.BinarySearchFunc(trusted, a, netip.Addr.Compare)
+		return isTrusted
 	})
+	return trusted, claimed
 }

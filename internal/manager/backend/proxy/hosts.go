@@ -23,16 +23,40 @@ type hosts struct {
 }
 
 type host struct {
-	pool           string
-	addresses      []netip.Addr
-	excluded, live bool
-	// serving is true if the proxy has reported its full state, and has neither restarted nor become
+	pool      string
+	addresses []netip.Addr
+	state     hostState
+	// outOfService is independent of state, because a proxy keeps running after it is taken out of service.
+	outOfService bool
+}
+
+type hostState int
+
+const (
+	hostUnreachable hostState = iota
+	// hostStarting means that the proxy is live, but has not reported its full state yet.
+	hostStarting
+	// hostServing means that the proxy has reported its full state, and has neither restarted nor become
 	// unreachable since.
-	serving bool
+	hostServing
+)
+
+// nextHostState returns the state of proxy p's host, given its previous state. A serving host stays in
+// that state while its later reports lag behind.
+func nextHostState(previous hostState, p *proxystate.Proxy) hostState {
+	switch {
+	case !p.Live:
+		return hostUnreachable
+	case !p.Reported:
+		return hostStarting
+	case previous == hostServing, p.Renewed && p.ReportsCurrent:
+		return hostServing
+	}
+	return hostStarting
 }
 
 func (h host) equal(o host) bool {
-	return h.pool == o.pool && h.excluded == o.excluded && h.live == o.live && h.serving == o.serving && slices.Equal(h.addresses, o.addresses)
+	return h.pool == o.pool && h.state == o.state && h.outOfService == o.outOfService && slices.Equal(h.addresses, o.addresses)
 }
 
 // syncHosts passes the proxies' host addresses to the allocator. If a proxy joined, left, became
@@ -46,7 +70,7 @@ func (b *Backend) syncHosts() {
 			continue
 		}
 		before := b.hosts.byProxy[p.Name]
-		now := host{p.Pool, p.Addresses, p.OutOfService, p.Live, p.Live && p.Reported && (before.serving || p.Renewed && p.ReportsCurrent)}
+		now := host{pool: p.Pool, addresses: p.Addresses, state: nextHostState(before.state, p), outOfService: p.OutOfService}
 		next[p.Name] = now
 		if !now.equal(before) {
 			changedPools[p.Pool] = struct{}{}
@@ -64,7 +88,7 @@ func (b *Backend) syncHosts() {
 	active, inactive := map[string][]netip.Addr{}, map[string][]netip.Addr{}
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		h, to := next[name], active
-		if h.excluded {
+		if h.outOfService {
 			to = inactive
 		}
 		to[h.pool] = append(to[h.pool], h.addresses...)

@@ -230,7 +230,7 @@ func TestHostIsPublishedAfterProxyApplies(t *testing.T) {
 		t.Error("LoadBalancer was not enqueued when the proxy applied it")
 	}
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
-	if s.joining.count() != 0 {
+	if len(s.joining.pools) != 0 {
 		t.Error("backend still waits for a host")
 	}
 }

@@ -125,12 +125,6 @@ func (p *pending) changed(pool string, proxies []*proxystate.Proxy) []ipam.Ref {
 	return out
 }
 
-func (p *pending) count() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.pools)
-}
-
 // isAlreadyProgrammed reports whether the current generation is Programmed and the status lists the
 // addresses that clients use. The status may omit an IP family that the LoadBalancer does not require,
 // if that family uses the proxy hosts' own addresses or has no public address.

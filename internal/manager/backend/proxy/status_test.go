@@ -242,7 +242,7 @@ func TestPendingKeepsVersionsAndDetectsChanges(t *testing.T) {
 		t.Errorf("new generation: got TargetGroup version %d, want 9", got.need[proxystate.TargetGroups])
 	}
 	p.forget(r)
-	if p.count() != 0 {
+	if len(p.pools) != 0 {
 		t.Error("LoadBalancer is still tracked after forget")
 	}
 }

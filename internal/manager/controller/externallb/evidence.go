@@ -133,48 +133,82 @@ func (e *evidence) outcome(record serviceRecord, elapsed time.Duration, isRetry 
 	if e.brokeByMixing(record) {
 		return false, mixingMessage
 	}
-	onlyTCP := !slices.ContainsFunc(t.Ports, func(p ipam.Port) bool { return p.Protocol != string(corev1.ProtocolTCP) })
+
 	hasAddress := len(publicAddresses(e.service)) > 0
 	provisioned := t.Initial && hasAddress
-	if elapsed < settleTime && (!provisioned || !onlyTCP) {
+	canDecideEarly := provisioned && allTCP(t.Ports)
+	if elapsed < settleTime && !canDecideEarly {
 		return false, ""
 	}
 
-	allListed := true
-	for _, p := range t.Ports {
-		listed, portError := e.portStatus(p)
-		allListed = allListed && listed
-		failure = cmp.Or(failure, portError)
+	if message := e.portFailure(record); message != "" {
+		return false, message
 	}
-	if !onlyTCP {
-		failure = cmp.Or(failure, e.onlyTCP.message)
-	}
-	failure = cmp.Or(failure, e.portsError(record.ports()))
-	if failure != "" {
-		return false, failure
-	}
-	if provisioned || hasAddress && allListed {
+	if provisioned || hasAddress && e.listsPorts(t.Ports) {
 		return true, ""
 	}
 
+	accepted, failure = e.outcomeFromEvents(record, elapsed, isRetry)
+	return accepted && hasAddress, failure
+}
+
+// portFailure returns the error that the load balancer reports about the ports on trial, or "".
+func (e *evidence) portFailure(record serviceRecord) string {
+	for _, p := range record.Trial.Ports {
+		if _, failure := e.portStatus(p); failure != "" {
+			return failure
+		}
+	}
+	if !allTCP(record.Trial.Ports) && e.onlyTCP.message != "" {
+		return e.onlyTCP.message
+	}
+	return e.portsError(record.ports())
+}
+
+// listsPorts reports whether the Service's status lists all of the ports.
+func (e *evidence) listsPorts(ports []ipam.Port) bool {
+	for _, p := range ports {
+		if listed, _ := e.portStatus(p); !listed {
+			return false
+		}
+	}
+	return true
+}
+
+// outcomeFromEvents is the part of outcome for a trial that the Service's status does not decide.
+func (e *evidence) outcomeFromEvents(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
+	t := record.Trial
+	timedOut := elapsed >= confirmationTimeout
+
 	// An outcome that precedes the latest start may be about the ports from before the trial.
 	since := max(t.After, e.started.version)
-	timedOut := elapsed >= confirmationTimeout
 	if timedOut {
 		since = t.After
 	}
 	if message := e.failureAfter(since); message != "" {
 		return false, message
 	}
+
 	sawTrial := e.started.version == 0 || e.started.version > t.After
 	confirmed := sawTrial && e.synced.version > since
+	if confirmed || !e.confirmsChanges() {
+		return true, ""
+	}
+	if !timedOut {
+		return false, ""
+	}
 
-	// Frequent failures are dropped too, and a port that is accepted by mistake blocks all later changes.
-	isDoubtful := isRetry || mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
-	if timedOut && !confirmed && isDoubtful && e.failed.version > 0 && e.confirmsChanges() {
+	// The confirmation may have been dropped. But frequent failures are dropped too, and a port that is
+	// accepted by mistake blocks all later changes.
+	addsProtocol := mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
+	if (isRetry || addsProtocol) && e.failed.version > 0 {
 		return false, "it confirmed nothing, and its last error was: " + e.failed.message
 	}
-	return hasAddress && (confirmed || timedOut || !e.confirmsChanges()), ""
+	return true, ""
+}
+
+func allTCP(ports []ipam.Port) bool {
+	return !slices.ContainsFunc(ports, func(p ipam.Port) bool { return p.Protocol != string(corev1.ProtocolTCP) })
 }
 
 func mixesProtocols(ports []ipam.Port) bool {

@@ -26,7 +26,7 @@ func setStatus(pool *v1alpha1.ProxyPool, members []member) {
 	pool.Status.LiveProxies = new(int32(len(live)))
 	set := conditions.Setter(&pool.Status.Conditions, pool.Generation)
 
-	problem := settingsProblem(live)
+	problem := announcementProblem(live)
 	if problem != nil {
 		set(v1alpha1.ConditionReady, metav1.ConditionFalse, problem.Reason, diagnostic.Sentence(problem.Message))
 	} else {
@@ -41,9 +41,10 @@ func setStatus(pool *v1alpha1.ProxyPool, members []member) {
 	}
 }
 
-// settingsProblem returns the problem of the first live proxy if the settings fail on all of them.
-func settingsProblem(live []member) *diagnostic.Problem {
-	if len(live) == 0 || slices.ContainsFunc(live, member.canUseSettings) {
+// announcementProblem returns the problem of the first live proxy if no live proxy can announce addresses. The
+// likely cause is then the ProxyPool's spec, not a single host.
+func announcementProblem(live []member) *diagnostic.Problem {
+	if len(live) == 0 || slices.ContainsFunc(live, member.canAnnounce) {
 		return nil
 	}
 	return live[0].failure(v1alpha1.ConditionAnnouncing)
@@ -70,8 +71,10 @@ func degradation(pool string, members []member) *diagnostic.Problem {
 	return nil
 }
 
-// canUseSettings is false if the proxy lacks an interface, cannot set up announcement, or has no BGP session.
-func (m member) canUseSettings() bool {
+// canAnnounce reports whether the ProxyPool's announcement settings, such as spec.interfaces and spec.bgp, work on
+// this proxy. They do not if it lacks an interface, cannot set up announcement, or has no established BGP session.
+// Other failures of the Announcing condition only make the pool Degraded.
+func (m member) canAnnounce() bool {
 	problem := m.failure(v1alpha1.ConditionAnnouncing)
 	if problem == nil {
 		return true

@@ -6,6 +6,7 @@
 package route
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -104,12 +105,12 @@ type inputs struct {
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	route := &v1alpha1.Route{}
 	if err := r.client.Get(ctx, req.NamespacedName, route); err != nil {
-		r.wait(req.NamespacedName, false)
+		r.stopWaiting(req.NamespacedName)
 		r.budgets.forget(req.NamespacedName)
 		r.skipped.Forget(req.NamespacedName)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	waited := r.wait(req.NamespacedName, true)
+	waited := r.markWaiting(req.NamespacedName)
 	in, err := r.read(ctx, route)
 	if err != nil {
 		return reconcile.Result{}, err
@@ -117,7 +118,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	next := route.DeepCopy()
 	switch reason := in.describe(&next.Status); {
 	case !clusterv1.IsTransient(reason):
-		r.wait(req.NamespacedName, false)
+		r.stopWaiting(req.NamespacedName)
 	case waited < waitingDelay:
 		return reconcile.Result{RequeueAfter: waitingDelay - waited}, nil
 	}
@@ -127,21 +128,22 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, err
 }
 
-// wait marks a Route as waiting for its final status, or removes the mark if waiting is false. It returns the
-// time since the Route was marked.
-func (r *Reconciler) wait(key types.NamespacedName, waiting bool) time.Duration {
+// markWaiting records that a Route waits for its final status, and returns how long it has waited so far.
+func (r *Reconciler) markWaiting(key types.NamespacedName) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	entry, ok := r.waiting[key]
 	if !ok {
 		entry.since = time.Now()
-	}
-	if waiting {
 		r.waiting[key] = entry
-	} else {
-		delete(r.waiting, key)
 	}
 	return time.Since(entry.since)
+}
+
+func (r *Reconciler) stopWaiting(key types.NamespacedName) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.waiting, key)
 }
 
 // awaitPool returns the proxies of a pool, and makes their later changes enqueue a waiting Route.
@@ -410,18 +412,27 @@ func (in *inputs) withAdvice(p proxystate.Problem) diagnostic.Problem {
 	return diagnostic.Problem{Reason: p.Reason, Message: p.Message}
 }
 
-// severity ranks the problems in a Degraded condition. Higher values come first, so that a minor warning does
-// not hide failing traffic.
-func severity(p diagnostic.Problem) int {
+// A severity ranks the problems in a Degraded condition. The most severe one comes first, so that a minor
+// warning does not hide failing traffic.
+type severity int
+
+const (
+	minorWarning severity = iota
+	someRequestsFail
+	accessRuleMayBeStale
+	trafficFails
+)
+
+func severityOf(p diagnostic.Problem) severity {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):
-		return 3
-	case p.Reason == v1alpha1.ReasonLeaseExpired: // An access rule may not be in force.
-		return 2
+		return trafficFails
+	case p.Reason == v1alpha1.ReasonLeaseExpired:
+		return accessRuleMayBeStale
 	case p.Reason == clusterv1.ReasonConnectionsFailing, p.Reason == clusterv1.ReasonBackendFailing:
-		return 1
+		return someRequestsFail
 	}
-	return 0
+	return minorWarning
 }
 
 // selectedGroups iterates over the TargetGroups of the Route's backends.
@@ -458,7 +469,7 @@ func (in *inputs) degradation() *diagnostic.Problem {
 	for _, p := range in.proxies.Degraded {
 		all = append(all, in.withAdvice(p))
 	}
-	slices.SortStableFunc(all, func(a, b diagnostic.Problem) int { return severity(b) - severity(a) })
+	slices.SortStableFunc(all, func(a, b diagnostic.Problem) int { return cmp.Compare(severityOf(b), severityOf(a)) })
 
 	var empty []diagnostic.Problem
 	for _, b := range in.route.Spec.Backends {

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -57,5 +58,26 @@ func TestRecreatedRouteDoesNotGetStatusOfItsPredecessor(t *testing.T) {
 	}
 	if len(recreated.Status.Conditions) > 0 {
 		t.Errorf("the new Route has the conditions %v", recreated.Status.Conditions)
+	}
+}
+
+func TestRouteNamesWhyItsParentCannotServeIt(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{}
+	class.Name = "edge"
+	class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge"}
+	class.Spec.Ingress = &v1alpha1.ClassIngress{SharedLoadBalancer: "shared"}
+	route := &v1alpha1.Route{}
+	route.Namespace = "shop"
+
+	for cause, parent := range map[string]*clusterv1.LoadBalancer{
+		"does not exist":           nil,
+		"does not have class edge": {Spec: clusterv1.LoadBalancerSpec{ClassName: "internal"}},
+		"has no HTTP port":         {Spec: clusterv1.LoadBalancerSpec{ClassName: "edge"}},
+	} {
+		in := inputs{route: route, class: class, parent: parent}
+		want := v1alpha1.SystemNamespace + "/shared " + cause + ";"
+		if got := in.failure(); got == nil || got.Reason != clusterv1.ReasonNotServed || !strings.Contains(got.Message, want) {
+			t.Errorf("got %+v, want NotServed with %q", got, want)
+		}
 	}
 }

@@ -61,7 +61,7 @@ func TestProxyChangeEnqueuesOnlyRoutesThatWaitForItsPool(t *testing.T) {
 	r := New(nil, proxytracker.New(proxytracker.Options{}), kube.NewVersions(), nil)
 	for _, pool := range []string{"edge", "edge-2"} {
 		key := types.NamespacedName{Name: pool}
-		r.wait(key, true)
+		r.markWaiting(key)
 		r.awaitPool(key, pool)
 	}
 

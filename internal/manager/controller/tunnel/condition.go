@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -46,7 +47,7 @@ func evaluate(t *v1alpha1.Tenant, version proxystate.Version, pools []poolView) 
 	if len(results) == 0 {
 		return unknown("No proxy of this cluster's classes reports on the tunnel. Ask the hub administrator to check the proxies.")
 	}
-	return slices.MaxFunc(results, func(a, b metav1.Condition) int { return severity(a) - severity(b) })
+	return slices.MaxFunc(results, func(a, b metav1.Condition) int { return cmp.Compare(severityOf(a), severityOf(b)) })
 }
 
 func isActive(p *proxystate.Proxy) bool {
@@ -135,17 +136,26 @@ func (v poolView) whyNoEndpoint(p *proxystate.Proxy) string {
 		"If this lasts, ask the hub administrator to check the class's AddressPools, or to set --tunnel-endpoint.", p.Name)
 }
 
-// severity ranks TunnelConnected conditions, from 0 for a fully connected tunnel to 3 for one that is down.
-func severity(c metav1.Condition) int {
+// A severity ranks TunnelConnected conditions, so that a Tenant can report the worst one.
+type severity int
+
+const (
+	fullyConnected severity = iota
+	partlyConnected
+	connectionUnknown
+	disconnected
+)
+
+func severityOf(c metav1.Condition) severity {
 	switch {
 	case c.Status == metav1.ConditionFalse:
-		return 3
+		return disconnected
 	case c.Status == metav1.ConditionUnknown:
-		return 2
+		return connectionUnknown
 	case c.Reason != v1alpha1.ReasonTunnelConnected:
-		return 1
+		return partlyConnected
 	}
-	return 0
+	return fullyConnected
 }
 
 // down names the tunnel in its message, because LoadBalancers and Routes repeat it.

@@ -34,14 +34,14 @@ const (
 )
 
 // reportBlocked records events on a Cluster that waits for something that will not happen by itself.
-func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet, plan rules.Plan) {
-	if cause := blockedCause(c, control, f, plan); cause != "" {
+func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet, plan rules.Plan) {
+	if cause := blockedCause(c, control, lbs, plan); cause != "" {
 		r.recordEvent(c, "Warning", EventEndpointBlocked, diagnostic.Sentence(cause))
 	}
-	if cause := cmp.Or(bindPortCause(control, f.primary), missingPortCause(c, control, f.primary)); cause != "" {
+	if cause := cmp.Or(bindPortCause(control, lbs.primary), missingPortCause(c, control, lbs.primary)); cause != "" {
 		r.recordEvent(c, "Warning", EventPortMissing, diagnostic.Sentence(cause))
 	}
-	if cause := unusedEndpointCause(c, infra, control); cause != "" && f.primary != nil {
+	if cause := unusedEndpointCause(c, infra, control); cause != "" && lbs.primary != nil {
 		r.recordEvent(c, "Warning", EventEndpointUnused, diagnostic.Sentence(cause))
 	}
 }
@@ -96,16 +96,16 @@ func bindPortCause(control contract.Reference, l *clusterv1.LoadBalancer) string
 
 // blockedCause returns why a Cluster cannot get or use its LoadBalancer's endpoint, with the fix. It
 // returns "" if nothing is wrong, or if ensureLoadBalancer reports the cause.
-func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, plan rules.Plan) string {
-	if f.primary != nil {
+func blockedCause(c *unstructured.Unstructured, control contract.Reference, lbs *loadBalancerSet, plan rules.Plan) string {
+	if lbs.primary != nil {
 		if bypass := findProblem(plan, rules.ReasonLoadBalancerBypassed); bypass != nil {
 			return bypass.Message
 		}
-		if cause := servingFailure(f.primary); cause != "" && !loadBalancerInput(f.primary).Programmed {
-			return fmt.Sprintf("LoadBalancer %s cannot serve the control plane: %s", f.primary.Name, cause)
+		if cause := servingFailure(lbs.primary); cause != "" && !loadBalancerInput(lbs.primary).Programmed {
+			return fmt.Sprintf("LoadBalancer %s cannot serve the control plane: %s", lbs.primary.Name, cause)
 		}
-		if cause := translate.AddressFailure(f.primary); cause != "" && !contract.ControlPlaneInitialized(c) {
-			return fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", f.primary.Name, cause)
+		if cause := translate.AddressFailure(lbs.primary); cause != "" && !contract.ControlPlaneInitialized(c) {
+			return fmt.Sprintf("the address of LoadBalancer %s is not usable: %s", lbs.primary.Name, cause)
 		}
 		for _, problem := range plan.Problems {
 			if problem.Source != "" && !problem.Advisory || problem.Reason == rules.ReasonEndpointIncomplete {
@@ -119,15 +119,15 @@ func blockedCause(c *unstructured.Unstructured, control contract.Reference, f *l
 	switch {
 	case hasClass, contract.Endpoint(c).IsComplete():
 		return ""
-	case f.rejection != "":
-		return f.rejection
-	case f.conflict != "":
-		return f.conflict + ": choose another name with the annotation " + targetstate.NameAnnotation
-	case f.named != "" && !f.exists:
+	case lbs.rejection != "":
+		return lbs.rejection
+	case lbs.namedConflict != "":
+		return lbs.namedConflict + ": choose another name with the annotation " + targetstate.NameAnnotation
+	case lbs.named != "" && !lbs.namedExists:
 		return fmt.Sprintf("the Cluster waits for LoadBalancer %s, which does not exist: create it, or set the annotation %s to have it created",
-			f.named, clusterv1.ClassAnnotation)
-	case f.problem != nil:
-		return f.problem.Message
+			lbs.named, clusterv1.ClassAnnotation)
+	case lbs.problem != nil:
+		return lbs.problem.Message
 	}
 	return ""
 }

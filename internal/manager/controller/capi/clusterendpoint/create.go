@@ -37,23 +37,23 @@ const (
 // plane's address. Since it cannot correct the LoadBalancer later, it waits until the InfraCluster and the
 // control plane object exist, which determine the address and ports.
 func (r *Reconciler) ensureLoadBalancer(
-	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
+	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, lbs *loadBalancerSet, facts *rules.Input,
 ) error {
 	class := targetstate.RequestedClass(c.GetAnnotations(), control.Annotations())
 	if class == "" {
 		return nil
 	}
 
-	named := f.named
+	named := lbs.named
 	switch {
-	case f.rejection != "":
-		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(f.rejection))
+	case lbs.rejection != "":
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(lbs.rejection))
 		return nil
-	case f.conflict != "":
-		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(f.conflict+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
+	case lbs.namedConflict != "":
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(lbs.namedConflict+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
 		return nil
-	case f.exists:
-		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
+	case lbs.namedExists:
+		if l := lbs.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
 			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's class annotation requests %s. "+
 				"Correct the annotation. To change the class instead, delete the LoadBalancer, which interrupts the control plane.", l.Name, l.Spec.ClassName, class))
 		}
@@ -172,11 +172,11 @@ func hasTCPPort(ports []clusterv1.Port, number int32) bool {
 
 // defaultPorts fills in spec.ports of a control plane LoadBalancer that a user created without ports, if the
 // API's default does not fit the Cluster. For example, the API servers may listen on another port, or the
-// control plane may need additional ports. It updates f and facts, so that the default port is not published.
+// control plane may need additional ports. It updates lbs and facts, so that the default port is not published.
 func (r *Reconciler) defaultPorts(
-	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, f *loadBalancerSet, facts *rules.Input,
+	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, lbs *loadBalancerSet, facts *rules.Input,
 ) error {
-	l := f.primary
+	l := lbs.primary
 	if l == nil || len(l.Spec.Ports) > 0 || facts.Missing != "" {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (r *Reconciler) defaultPorts(
 	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("writing the ports of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
-	facts.LoadBalancer = f.primaryInput()
+	facts.LoadBalancer = lbs.primaryInput()
 	return nil
 }
 

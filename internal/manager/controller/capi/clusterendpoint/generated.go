@@ -18,14 +18,14 @@ import (
 
 // generatedOwner returns the owner for a generated ClusterEndpoint: the object that provided the
 // endpoint, or else the Cluster.
-func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet) metav1.OwnerReference {
+func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet) metav1.OwnerReference {
 	switch {
 	case from == rules.FromInfraCluster && infra.Object != nil:
 		return ownedBy(infra.Object)
 	case from == rules.FromControlPlane && control.Object != nil:
 		return ownedBy(control.Object)
-	case from == rules.FromLoadBalancer && f.primary != nil:
-		return metav1.OwnerReference{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: f.primary.Name, UID: f.primary.UID}
+	case from == rules.FromLoadBalancer && lbs.primary != nil:
+		return metav1.OwnerReference{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: lbs.primary.Name, UID: lbs.primary.UID}
 	}
 	return ownedBy(c)
 }
@@ -34,7 +34,7 @@ func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, cont
 // name, and returns the remaining ClusterEndpoints. If such a ClusterEndpoint matches the current
 // endpoint of c, pruneStale assigns it to c instead, because c may be the same Cluster restored
 // from a backup with a new UID.
-func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {
 		e := &all[i]
@@ -44,7 +44,7 @@ func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructure
 			continue
 		}
 		if input := endpointInput(e); contract.Endpoint(c).IsComplete() && input.Equivalent(contract.Endpoint(c)) {
-			if err := r.adopt(ctx, c, generatedOwner(input.Source, c, infra, control, f), e); err != nil {
+			if err := r.adopt(ctx, c, generatedOwner(input.Source, c, infra, control, lbs), e); err != nil {
 				return nil, err
 			}
 			out = append(out, *e)

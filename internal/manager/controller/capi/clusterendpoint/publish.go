@@ -34,6 +34,13 @@ type loadBalancerSet struct {
 	// named is the LoadBalancer that the annotations of the Cluster or its control plane object select,
 	// or is empty.
 	named string
+	// namedExists is true if the named LoadBalancer exists.
+	namedExists bool
+	// namedConflict is a message that is set if the named LoadBalancer belongs to another Cluster.
+	namedConflict string
+	// namedIsReportedByOther is true if another Cluster names the same LoadBalancer, and writes its condition.
+	namedIsReportedByOther bool
+
 	// controlPlane lists the control plane LoadBalancers, sorted by name.
 	controlPlane []*clusterv1.LoadBalancer
 	// former lists LoadBalancers that no longer serve the control plane but still have the
@@ -43,16 +50,10 @@ type loadBalancerSet struct {
 	// LoadBalancers could be chosen, primary is nil and problem says why.
 	primary *clusterv1.LoadBalancer
 	problem *rules.Problem
-	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
-	// Cluster.
-	conflict string
-	// exists is true if the LoadBalancer that the Cluster refers to exists.
-	exists bool
+
 	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster does not yet refer to a
 	// control plane LoadBalancer.
 	roleUnknown bool
-	// reportedByOther is true if another Cluster names the same LoadBalancer, and writes its condition.
-	reportedByOther bool
 	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
 	rejection string
 }
@@ -68,31 +69,26 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 	out := &loadBalancerSet{named: named}
 	for i := range list.Items {
 		l := &list.Items[i]
-		controlPlane := targetstate.ClusterName(l)
-		out.exists = out.exists || l.Name == named
-		if controlPlane == "" && l.Name == named {
-			out.reportedByOther = r.isNamedByEarlierCluster(cluster, named)
+		owner := targetstate.ClusterName(l)
+		if l.Name == named {
+			out.namedExists = true
+			if owner == "" {
+				out.namedIsReportedByOther = r.isNamedByEarlierCluster(cluster, named)
+			} else if owner != cluster.Name {
+				out.namedConflict = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, owner)
+			}
 		}
-		switch {
-		case controlPlane != "" && controlPlane != cluster.Name:
-			if l.Name == named {
-				out.conflict = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, controlPlane)
-			}
-		case controlPlane == "" && l.Name != named:
-		case l.DeletionTimestamp != nil:
-		case targetstate.RoleOf(l, named) == clusterv1.RoleControlPlane:
-			out.controlPlane = append(out.controlPlane, l.DeepCopy())
-		default:
-			out.roleUnknown = out.roleUnknown || l.Spec.Role == "" && named == ""
-			if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
-				out.former = append(out.former, l.DeepCopy())
-			}
+
+		belongsToCluster := owner == cluster.Name || owner == "" && l.Name == named
+		if belongsToCluster && l.DeletionTimestamp == nil {
+			out.add(l)
 		}
 	}
 	slices.SortFunc(out.controlPlane, func(a, b *clusterv1.LoadBalancer) int { return strings.Compare(a.Name, b.Name) })
 	if len(out.controlPlane) == 0 && named == "" {
 		return out, nil
 	}
+
 	var tenant *v1alpha1.Tenant
 	if r.RemoteHub == nil { // Tenants only exist in the hub.
 		var err error
@@ -104,34 +100,56 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 		out.rejection = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
 		return out, nil
 	}
-	var facts []rules.LoadBalancer
-	for _, l := range out.controlPlane {
-		facts = append(facts, loadBalancerInput(l))
+
+	out.choosePrimary(currentEndpoint)
+	return out, nil
+}
+
+// add records a LoadBalancer of the Cluster according to its role. It stores a copy of l.
+func (lbs *loadBalancerSet) add(l *clusterv1.LoadBalancer) {
+	if targetstate.RoleOf(l, lbs.named) == clusterv1.RoleControlPlane {
+		lbs.controlPlane = append(lbs.controlPlane, l.DeepCopy())
+		return
 	}
-	chosen, problem := rules.Choose(facts, named, currentEndpoint)
-	out.problem = problem
-	for _, l := range out.controlPlane {
+
+	if l.Spec.Role == "" && lbs.named == "" {
+		lbs.roleUnknown = true
+	}
+	if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
+		lbs.former = append(lbs.former, l.DeepCopy())
+	}
+}
+
+// choosePrimary sets primary to one of the control plane LoadBalancers, or records why none was chosen.
+func (lbs *loadBalancerSet) choosePrimary(currentEndpoint rules.HostPort) {
+	var candidates []rules.LoadBalancer
+	for _, l := range lbs.controlPlane {
+		candidates = append(candidates, loadBalancerInput(l))
+	}
+
+	chosen, problem := rules.Choose(candidates, lbs.named, currentEndpoint)
+	lbs.problem = problem
+	for _, l := range lbs.controlPlane {
 		if chosen != nil && l.Name == chosen.Name {
-			out.primary = l
+			lbs.primary = l
 		}
 	}
-	return out, nil
 }
 
 // awaitsCreationOrPublication reports whether Cluster c still waits for a step of this controller: it names a
 // LoadBalancer but has no primary one, or it has a primary LoadBalancer but no endpoint yet.
-func (f *loadBalancerSet) awaitsCreationOrPublication(c *unstructured.Unstructured) bool {
-	if f.primary == nil {
-		return f.named != ""
+func (lbs *loadBalancerSet) awaitsCreationOrPublication(c *unstructured.Unstructured) bool {
+	if lbs.primary == nil {
+		return lbs.named != ""
 	}
 	return !contract.Endpoint(c).IsComplete()
 }
 
-func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
-	if f.primary == nil {
+func (lbs *loadBalancerSet) primaryInput() *rules.LoadBalancer {
+	if lbs.primary == nil {
 		return nil
 	}
-	out := loadBalancerInput(f.primary)
+	out := loadBalancerInput(lbs.primary)
 	return &out
 }
 
@@ -167,14 +185,14 @@ func hostPort(e *clusterv1.Endpoint) rules.HostPort {
 // verifyPrimary rereads the LoadBalancer that provides the Cluster's endpoint and returns a
 // conflict error if the cached copy is stale. This keeps an outdated endpoint from being published
 // and copied into certificates and kubeconfigs.
-func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) error {
+func (r *Reconciler) verifyPrimary(ctx context.Context, lbs *loadBalancerSet) error {
 	l := &clusterv1.LoadBalancer{}
-	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
+	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(lbs.primary), l)
 	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("reading LoadBalancer %s/%s: %w", f.primary.Namespace, f.primary.Name, err)
+		return fmt.Errorf("reading LoadBalancer %s/%s: %w", lbs.primary.Namespace, lbs.primary.Name, err)
 	}
-	if err != nil || l.UID != f.primary.UID || l.DeletionTimestamp != nil || !sameEndpointState(loadBalancerInput(l), loadBalancerInput(f.primary)) {
-		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), f.primary.Name, fmt.Errorf("the cached object is out of date"))
+	if err != nil || l.UID != lbs.primary.UID || l.DeletionTimestamp != nil || !sameEndpointState(loadBalancerInput(l), loadBalancerInput(lbs.primary)) {
+		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), lbs.primary.Name, fmt.Errorf("the cached object is out of date"))
 	}
 	return nil
 }
@@ -226,11 +244,11 @@ func (r *Reconciler) announcedFor(cluster types.NamespacedName, address string) 
 // updateLoadBalancers sets spec.role to ControlPlane on the Cluster's control plane LoadBalancers,
 // because proxies do not read Clusters and cannot infer the role. If h has a host and a port, it
 // also writes h to the primary LoadBalancer's spec.endpoint.
-func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet, h rules.HostPort) error {
-	for _, l := range f.controlPlane {
+func (r *Reconciler) updateLoadBalancers(ctx context.Context, lbs *loadBalancerSet, h rules.HostPort) error {
+	for _, l := range lbs.controlPlane {
 		old := l.DeepCopy()
 		l.Spec.Role = clusterv1.RoleControlPlane
-		if l == f.primary && h.IsComplete() {
+		if l == lbs.primary && h.IsComplete() {
 			l.Spec.Endpoint = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}
 		}
 		if l.Spec.Role == old.Spec.Role && hostPort(l.Spec.Endpoint) == hostPort(old.Spec.Endpoint) {
@@ -246,9 +264,9 @@ func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet
 
 // updateLoadBalancerStatus sets the EndpointPublished condition on the LoadBalancers that serve the
 // control plane and removes it from those that no longer do.
-func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
-	for _, l := range f.controlPlane {
-		if l.Name == f.named && f.reportedByOther {
+func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, lbs *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
+	for _, l := range lbs.controlPlane {
+		if l.Name == lbs.named && lbs.namedIsReportedByOther {
 			continue // Otherwise, each write would make the other Cluster's reconcile revert it.
 		}
 		next := l.DeepCopy()
@@ -259,7 +277,7 @@ func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalanc
 			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
 	}
-	for _, l := range f.former {
+	for _, l := range lbs.former {
 		next := l.DeepCopy()
 		meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
@@ -270,7 +288,7 @@ func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalanc
 }
 
 // publishedCondition returns the EndpointPublished condition of l, a LoadBalancer of the Cluster.
-func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured, p rules.Plan) metav1.Condition {
+func (lbs *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured, p rules.Plan) metav1.Condition {
 	current := contract.Endpoint(cluster)
 	cond := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
@@ -290,12 +308,12 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, cluster 
 	fact := loadBalancerInput(l)
 	bypass := findProblem(p, rules.ReasonLoadBalancerBypassed)
 	switch {
-	case f.rejection != "":
-		return no(clusterv1.ReasonNotSupported, f.rejection)
-	case f.primary == nil && f.problem != nil:
-		return no(f.problem.Reason, f.problem.Message)
-	case f.primary != l:
-		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", f.primary.Name))
+	case lbs.rejection != "":
+		return no(clusterv1.ReasonNotSupported, lbs.rejection)
+	case lbs.primary == nil && lbs.problem != nil:
+		return no(lbs.problem.Reason, lbs.problem.Message)
+	case lbs.primary != l:
+		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", lbs.primary.Name))
 	case bypass != nil:
 		return no(clusterv1.ReasonLoadBalancerBypassed, bypass.Message)
 	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
