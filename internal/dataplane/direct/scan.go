@@ -232,32 +232,58 @@ func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time)
 // recordDrains stores the flow counts of a scan, and deletes what has drained. It reports whether a drain is
 // still in progress.
 func (f *Forwarder) recordDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
+	isDraining = f.recordFrontendDrains(c, open, now)
+	for _, g := range c.groups {
+		if f.recordTargetDrains(g, open, now) {
+			isDraining = true
+		}
+	}
+	return isDraining
+}
+
+// recordFrontendDrains is the part of recordDrains for the cache's removed frontends.
+func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
+	// drain.record ignores an empty scan during settleDelay, because a handshake can still complete. A removed
+	// frontend does not wait for handshakes, because kube-proxy removes its rules too.
+	afterHandshakes := now.Add(settleDelay)
+
 	for front := range c.closed {
-		// A removed frontend does not wait for handshakes, because kube-proxy removes its rules too.
-		front.closed.record(open[front.closed], now.Add(settleDelay))
+		front.closed.record(open[front.closed], afterHandshakes)
 		if front.closed.isEmpty() {
 			f.dropFrontend(front)
 		} else {
 			isDraining = true
 		}
 	}
+	return isDraining
+}
 
-	for _, g := range c.groups {
-		for address, d := range g.drains {
-			d.record(open[d], now)
-			isDraining = isDraining || !d.isEmpty()
+// recordTargetDrains is the part of recordDrains for the draining and removed targets of one group.
+func (f *Forwarder) recordTargetDrains(g *group, open map[*drain]int64, now time.Time) (isDraining bool) {
+	for address, d := range g.drains {
+		d.record(open[d], now)
+		if !d.isEmpty() {
+			isDraining = true
+		}
 
-			// A removed target stays known for as long as another proxy may share its flows.
-			isOver := g.hasExpired(d, now) || now.Sub(d.since) > tcpTimeout
-			hasTooMany := len(g.drains) > len(g.Targets)+maxIdleDrains
-			if d.removed && d.isEmpty() && (isOver || hasTooMany) {
-				delete(g.drains, address)
-			} else if n := f.nodes[address]; n != nil {
-				n.usedAt = now
-			}
+		if g.canForgetDrain(d, now) {
+			delete(g.drains, address)
+		} else if n := f.nodes[address]; n != nil {
+			n.usedAt = now
 		}
 	}
 	return isDraining
+}
+
+// canForgetDrain reports whether the group no longer needs d. A removed target without flows stays known for
+// as long as another proxy may share its flows, unless the group remembers too many such targets.
+func (g *group) canForgetDrain(d *drain, now time.Time) bool {
+	if !d.removed || !d.isEmpty() {
+		return false
+	}
+	timedOut := g.hasExpired(d, now) || now.Sub(d.since) > tcpTimeout
+	hasTooMany := len(g.drains) > len(g.Targets)+maxIdleDrains
+	return timedOut || hasTooMany
 }
 
 func (c *cache) hasRemovedTargets() bool {

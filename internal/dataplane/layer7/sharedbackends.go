@@ -54,12 +54,7 @@ func shareBackends(served servedRoute, snapshot *lb.Snapshot) sharingRoute {
 		}
 	}
 
-	route := withDestinations(served.active, func(id lb.BackendID) lb.BackendID {
-		if shared, ok := ids[id.Pool]; ok {
-			id.Pool = shared
-		}
-		return id
-	})
+	route := routeWithSharedPools(served.active, ids)
 	return sharingRoute{original: served.active, route: route, ids: ids, pools: pools}
 }
 
@@ -125,14 +120,17 @@ func (r servedRoute) sharedID(id lb.PoolID, pool lb.Pool) lb.PoolID {
 	return lb.PoolID(fmt.Sprintf("shared/%d-%x", pool.Port, sum[:16]))
 }
 
-// withDestinations returns a copy of r in which the Destinations of all rules are replaced.
-func withDestinations(r *lb.Route, replace func(lb.BackendID) lb.BackendID) *lb.Route {
-	copies := map[*lb.Rule]*lb.Rule{} // The hostnames of a virtual host share their rules.
-	convert := func(h lb.VirtualHost) lb.VirtualHost {
+// routeWithSharedPools returns a copy of r whose rules forward requests to shared backends. sharedIDs maps the
+// Route's own pool IDs to the shared ones. Other pools keep their IDs, as do the references to mirrors,
+// authenticators and error pages. r is not modified.
+func routeWithSharedPools(r *lb.Route, sharedIDs map[lb.PoolID]lb.PoolID) *lb.Route {
+	// Several hosts can point to the same Rule. Copy it once, so that they still do afterward.
+	copies := map[*lb.Rule]*lb.Rule{}
+	copyHost := func(h lb.VirtualHost) lb.VirtualHost {
 		h.Rules = slices.Clone(h.Rules)
 		for i, rule := range h.Rules {
 			if copies[rule] == nil {
-				copies[rule] = ruleWithDestinations(*rule, replace)
+				copies[rule] = ruleWithSharedPools(*rule, sharedIDs)
 			}
 			h.Rules[i] = copies[rule]
 		}
@@ -142,15 +140,22 @@ func withDestinations(r *lb.Route, replace func(lb.BackendID) lb.BackendID) *lb.
 	out := *r
 	out.Hosts = make([]lb.VirtualHost, len(r.Hosts))
 	for i, h := range r.Hosts {
-		out.Hosts[i] = convert(h)
+		out.Hosts[i] = copyHost(h)
 	}
 	if r.Unlisted != nil {
-		out.Unlisted = new(convert(*r.Unlisted))
+		out.Unlisted = new(copyHost(*r.Unlisted))
 	}
 	return &out
 }
 
-func ruleWithDestinations(rule lb.Rule, replace func(lb.BackendID) lb.BackendID) *lb.Rule {
+func ruleWithSharedPools(rule lb.Rule, sharedIDs map[lb.PoolID]lb.PoolID) *lb.Rule {
+	replace := func(id lb.BackendID) lb.BackendID {
+		if shared, ok := sharedIDs[id.Pool]; ok {
+			id.Pool = shared
+		}
+		return id
+	}
+
 	rule.Backend = replace(rule.Backend)
 	rule.Split = slices.Clone(rule.Split)
 	for i, share := range rule.Split {

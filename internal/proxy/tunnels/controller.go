@@ -83,16 +83,22 @@ type Controller struct {
 	changed chan struct{}
 
 	// These fields belong to the caller of Record and Apply.
-	classes          map[string]*v1alpha1.LoadBalancerClass
-	tenants          map[string]*v1alpha1.Tenant
-	planned, stopped bool
+	classes map[string]*v1alpha1.LoadBalancerClass
+	tenants map[string]*v1alpha1.Tenant
+	// planIsCurrent is false before the first Apply, and after a Tenant or a class has changed.
+	planIsCurrent bool
+	// stopped is the argument of the latest Apply.
+	stopped bool
 
 	// serverMu guards the next fields. It is locked before mu.
 	serverMu sync.Mutex
 	keys     keyStore
-	// configured is nil if this process serves no tunnels. onHost is true if there may be something to remove.
-	configured      *tunnel.ServerConfig
-	onHost, removed bool
+	// configured is nil if this process serves no tunnels.
+	configured *tunnel.ServerConfig
+	// mayExistOnHost is true if this process or an earlier one may have left tunnels on the host.
+	mayExistOnHost bool
+	// removeCalled keeps step from configuring the server again after Remove.
+	removeCalled bool
 
 	mu sync.Mutex
 	// plan is nil before the first Apply, which sets started.
@@ -100,8 +106,8 @@ type Controller struct {
 	started time.Time
 	states  map[string]*tenantState
 	status  v1alpha1.ProxyTunnel
-	// settled is true once the proxy has stopped waiting for tunnels, and reporting once its reports have.
-	settled, reporting bool
+	// A starting proxy waits twice for its tunnels, and either wait can end first. See trackStartup.
+	connectWaitOver, reportWaitOver bool
 }
 
 // tenantState is the reachability of one tenant.
@@ -150,7 +156,7 @@ func (c *Controller) Start(report func()) (stop func()) {
 	if err != nil {
 		c.o.Logger.Error("replacing unreadable tunnel keys", "err", err)
 	}
-	c.onHost = c.keys.public != nil || err != nil
+	c.mayExistOnHost = c.keys.public != nil || err != nil
 	c.status = v1alpha1.ProxyTunnel{Keys: c.keys.public, Endpoint: c.o.Endpoint}
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -172,10 +178,10 @@ func (c *Controller) Record(change watch.Change) {
 	switch change.Resource {
 	case watch.Classes:
 		store(c.classes, change)
-		c.planned = false
+		c.planIsCurrent = false
 	case watch.Tenants:
 		store(c.tenants, change)
-		c.planned = false
+		c.planIsCurrent = false
 	}
 }
 
@@ -190,10 +196,10 @@ func store[T watch.Object](objects map[string]T, change watch.Change) {
 // Apply implements proxy.Tunnels. It computes a new plan if a Tenant, a class or stopped has changed, and
 // leaves it to the background goroutine to configure the server.
 func (c *Controller) Apply(stopped bool) {
-	if c.planned && c.stopped == stopped {
+	if c.planIsCurrent && c.stopped == stopped {
 		return
 	}
-	c.planned, c.stopped = true, stopped
+	c.planIsCurrent, c.stopped = true, stopped
 	next := &plan{}
 	if !stopped {
 		next = newPlan(c.o.Name, c.o.Pool, c.classes, c.tenants)
@@ -247,7 +253,7 @@ func (c *Controller) step() bool {
 	c.mu.Lock()
 	p := c.plan
 	c.mu.Unlock()
-	if p == nil || c.removed {
+	if p == nil || c.removeCalled {
 		return false
 	}
 
@@ -267,10 +273,10 @@ func (c *Controller) step() bool {
 	statusChanged := status != c.status
 	c.status = status
 	reportsChanged := c.observe(unreachable)
-	wasReporting := c.reporting
+	reportWaitWasOver := c.reportWaitOver
 	c.trackStartup()
 	c.o.SetReachable(c.reachableTenants())
-	return statusChanged || reportsChanged || c.reporting != wasReporting
+	return statusChanged || reportsChanged || c.reportWaitOver != reportWaitWasOver
 }
 
 // configure creates or rotates the keys if that is due, and makes the server match p. It removes the tunnels
@@ -298,7 +304,7 @@ func (c *Controller) configure(p *plan) error {
 	if reflect.DeepEqual(config, c.configured) {
 		return c.server.Err() // The server retries by itself.
 	}
-	c.configured, c.onHost = config, true
+	c.configured, c.mayExistOnHost = config, true
 	err := c.server.Configure(*config)
 	if err != nil && c.server.Err() == nil {
 		// The server has rejected the configuration, and its previous one may admit revoked tenants.
@@ -308,11 +314,11 @@ func (c *Controller) configure(p *plan) error {
 }
 
 func (c *Controller) removeFromHost() error {
-	if !c.onHost {
+	if !c.mayExistOnHost {
 		return nil
 	}
 	err := c.server.Remove()
-	c.configured, c.onHost = nil, err != nil
+	c.configured, c.mayExistOnHost = nil, err != nil
 	return err
 }
 
@@ -320,7 +326,7 @@ func (c *Controller) removeFromHost() error {
 func (c *Controller) Remove() error {
 	c.serverMu.Lock()
 	defer c.serverMu.Unlock()
-	c.removed = true
+	c.removeCalled = true
 	return c.removeFromHost()
 }
 
@@ -365,21 +371,23 @@ func (c *Controller) reachableTenants() map[lb.TenantID]bool {
 	for _, t := range c.plan.tenants {
 		isConnected := c.states[t.Namespace].isConnected()
 		hasKeys := len(slices.Concat(t.Keys[:]...)) > 0
-		if isConnected || hasKeys && c.settled && c.reporting {
+		if isConnected || hasKeys && c.isStartupOver() {
 			reachable[lb.TenantID(t.Namespace)] = isConnected
 		}
 	}
 	return reachable
 }
 
+func (c *Controller) isStartupOver() bool { return c.connectWaitOver && c.reportWaitOver }
+
 // trackStartup decides when a starting proxy stops waiting for its tunnels. There are two waits, and each has
 // a timeout, because a tenant may never connect:
 //
-//   - Reports wait until all connectors answer, for at most reportDelay. Then c.reporting is set.
+//   - Reports wait until all connectors answer, for at most reportDelay. Then c.reportWaitOver is set.
 //   - If the tunnels were interrupted, the proxy leaves addresses with its peers until a connector of their
-//     tenant answers, for at most connectTimeout. Then c.settled is set.
+//     tenant answers, for at most connectTimeout. Then c.connectWaitOver is set.
 func (c *Controller) trackStartup() {
-	if c.settled && c.reporting {
+	if c.isStartupOver() {
 		return
 	}
 
@@ -398,11 +406,14 @@ func (c *Controller) trackStartup() {
 
 	// A new proxy must publish its keys before anyone can connect.
 	isNew := c.plan.publishedNext == ""
-	c.reporting = c.reporting || allAnswer || isNew || time.Since(c.started) >= reportDelay
-	if c.settled || !c.o.Interrupted || time.Since(c.started) >= connectTimeout {
+	if allAnswer || isNew || time.Since(c.started) >= reportDelay {
+		c.reportWaitOver = true
+	}
+
+	if c.connectWaitOver || !c.o.Interrupted || time.Since(c.started) >= connectTimeout {
 		connecting = nil
 	}
-	c.settled = len(connecting) == 0
+	c.connectWaitOver = len(connecting) == 0
 	c.o.SetConnecting(connecting)
 }
 
@@ -410,14 +421,14 @@ func (c *Controller) trackStartup() {
 func (c *Controller) Settled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.settled
+	return c.connectWaitOver
 }
 
 // AwaitsFirstPings implements report.Tunnels.
 func (c *Controller) AwaitsFirstPings() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.reporting && time.Since(c.started) < reportDelay
+	return !c.reportWaitOver && time.Since(c.started) < reportDelay
 }
 
 // Status implements report.Tunnels.

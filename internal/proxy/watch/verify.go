@@ -244,29 +244,18 @@ func (in *Inbox) knownVersions() Versions {
 // startGeneration discards the cached objects after a hub restore or replacement, and makes all
 // watches relist. The lock must be held.
 func (in *Inbox) startGeneration(change *HubChange, a HubState) {
-	previous := in.frozen
-	if previous == nil {
+	if in.frozen == nil {
+		// The pending changes came from the hub whose configuration the proxy serves, so they still apply.
 		in.earlier = append(in.earlier, in.pending...)
 		in.identity.Versions = in.knownVersions()
 	} else {
+		// The hub has changed again during a recovery.
 		in.earlier = nil
 		in.identity.skipObservedEpoch()
 	}
-	sinceServed := in.identity.detectChange(a)
-	switch {
-	case previous != nil && in.newIdentity.HubUID != in.identity.HubUID && sinceServed == nil:
-		in.frozen = nil // The proxy is connected to its original hub again.
-	case previous != nil && sinceServed != nil:
-		in.frozen = sinceServed
-	default:
-		in.frozen = change
-	}
-	if in.frozen != nil {
-		in.newIdentity = HubIdentity{HubUID: a.HubUID}
-		in.identity.Restored = in.identity.Restored || a.HubUID == in.identity.HubUID
-		in.frozen.Stale = (in.fromCheckpoint || previous != nil && previous.Stale) && a.HubUID == in.identity.HubUID && (a.Proxy == nil || a.Proxy.UID != in.identity.ProxyUID)
-	}
+	in.updateFreeze(change, a)
 	in.fromCheckpoint = false
+
 	for r := range in.known {
 		in.known[r], in.waiting[r], in.unlisted[r] = map[Key]Object{}, batch{}, true
 	}
@@ -274,11 +263,39 @@ func (in *Inbox) startGeneration(change *HubChange, a HubState) {
 	in.resetShard()
 	in.connected = [NumResources + 1]bool{}
 	in.verified = in.requested
+
 	in.generation++
 	close(in.generationDone)
 	in.generationDone = make(chan struct{})
 	in.onNewGeneration()
 	wake.Signal(in.changed)
+}
+
+// updateFreeze starts, continues or ends the recovery from a hub restore or replacement. The lock must be
+// held.
+func (in *Inbox) updateFreeze(change *HubChange, a HubState) {
+	previous := in.frozen
+	if previous != nil {
+		// During a recovery, change is relative to the hub that the proxy saw last. What matters is the
+		// difference from in.identity, the hub that the served configuration came from.
+		if sinceServed := in.identity.detectChange(a); sinceServed != nil {
+			change = sinceServed
+		} else if in.newIdentity.HubUID != in.identity.HubUID {
+			in.frozen = nil // The proxy is connected to its original hub again.
+			return
+		}
+	}
+
+	isSameHub := a.HubUID == in.identity.HubUID
+	proxyWasDeleted := a.Proxy == nil || a.Proxy.UID != in.identity.ProxyUID
+	servesCheckpoint := in.fromCheckpoint || previous != nil && previous.Stale
+
+	in.frozen = change
+	in.frozen.Stale = servesCheckpoint && isSameHub && proxyWasDeleted
+	in.newIdentity = HubIdentity{HubUID: a.HubUID}
+	if isSameHub {
+		in.identity.Restored = true
+	}
 }
 
 // RestoreIdentity sets the expected hub identity to m, which was saved on disk. Call it before the
