@@ -282,6 +282,7 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		p.absent, p.problem = true, p.rejected
 		return nil, requeueResync, nil
 	}
+
 	p.absent = !found
 	if !found {
 		p.rec.creationReason = contract.ReasonCreated
@@ -295,40 +296,34 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		return nil, requeueNever, fmt.Errorf("encoding the desired state: %w", err)
 	}
 	key := fmt.Sprintf("%s of generation %d", text, p.object.GetGeneration())
-	u := requeueNever
-	switch failed := &p.rec.failed; {
-	case found && (p.rejected != nil || len(state.Drift) == 0 && p.rec.ensured == key):
-	case found && failed.key == key && time.Now().Before(failed.retryAt):
-		p.problem, u = failed.problem, failed.mode
-	default:
-		changed, err := call(ctx, p.calls, p.object, "Ensure", func(ctx context.Context) (State, error) { return p.Provider.Ensure(ctx, w) })
-		switch {
-		case err == nil:
-			state, p.rec.ensured, *failed = changed, key, failedUpdate{}
-		case found:
-			p.rec.ensured = "" // The call may have applied a part, so reverting the change needs another one.
-			u = failed.recordFailure(p.handleProviderError(ctx, err), key, p.Options)
-			failed.problem = p.problem
-		default:
+
+	mode := requeueNever
+	if found {
+		state, mode = p.updateIfNeeded(ctx, w, key, state)
+	} else {
+		state, err = p.callEnsure(ctx, w, key)
+		if err != nil {
 			return nil, p.handleProviderError(ctx, err), nil
 		}
 	}
 	if state.ID == "" {
 		return nil, p.handleProviderError(ctx, Terminal("provider bug: the returned load balancer has no ID")), nil
 	}
+
 	p.state, p.exists, p.absent = &state, true, false
 	if p.rec.creationReason != "" {
 		p.event(corev1.EventTypeNormal, p.rec.creationReason, "Ensure", "Created external load balancer %s.", state.ID)
 		p.rec.creationReason = ""
 	}
+
 	spec, _ := p.object.Contract()
-	ours := spec.ID == "" || createdID != ""
+	createdByUs := spec.ID == "" || createdID != ""
 	// A host that missed the creation has no earlier settings with which it could serve.
 	applied := p.rec.ensured == key && (!state.Partial || !found)
-	return &state, u, p.patch(ctx, func(o Object) {
+	return &state, mode, p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
 		spec.ID = state.ID
-		if ours {
+		if createdByUs {
 			setAnnotation(o, contract.CreatedIDAnnotation, state.ID)
 		}
 		if applied {
@@ -338,6 +333,41 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 			spec.Endpoint = &e
 		}
 	})
+}
+
+// updateIfNeeded updates an existing load balancer, unless it is up to date, the spec was rejected, or
+// the same update has failed recently. key identifies w. It returns current if no update succeeded.
+func (p *scope) updateIfNeeded(ctx context.Context, w Desired, key string, current State) (State, requeueMode) {
+	isUpToDate := len(current.Drift) == 0 && p.rec.ensured == key
+	if isUpToDate || p.rejected != nil {
+		return current, requeueNever
+	}
+
+	failed := &p.rec.failed
+	if failed.key == key && time.Now().Before(failed.retryAt) {
+		p.problem = failed.problem
+		return current, failed.mode
+	}
+
+	updated, err := p.callEnsure(ctx, w, key)
+	if err != nil {
+		p.rec.ensured = "" // The call may have applied a part, so reverting the change needs another one.
+		mode := failed.recordFailure(p.handleProviderError(ctx, err), key, p.Options)
+		failed.problem = p.problem
+		return current, mode
+	}
+	return updated, requeueNever
+}
+
+// callEnsure calls Provider.Ensure. If that succeeds, it records key, which identifies w, as applied.
+func (p *scope) callEnsure(ctx context.Context, w Desired, key string) (State, error) {
+	state, err := call(ctx, p.calls, p.object, "Ensure", func(ctx context.Context) (State, error) { return p.Provider.Ensure(ctx, w) })
+	if err != nil {
+		return State{}, err
+	}
+	p.rec.ensured = key
+	p.rec.failed = failedUpdate{}
+	return state, nil
 }
 
 // syncTargets updates the external load balancer's targets to match the TargetGroups that l

@@ -20,7 +20,7 @@ const ownClassOnlyFlag = "--default-controller=false"
 
 // IsDefaultController reports whether an agent serves Services without a class.
 func IsDefaultController(agent *appsv1.Deployment) bool {
-	return !slices.Contains(agent.Spec.Template.Spec.Containers[0].Args, ownClassOnlyFlag)
+	return !hasFlag(agent, ownClassOnlyFlag)
 }
 
 // chooseDefaultController decides whether the agent serves Services without a class. An installed agent

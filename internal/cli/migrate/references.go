@@ -110,7 +110,7 @@ func (h *hostCheck) backendFindings(c *candidate, preview ingressnginx.Preview) 
 func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 	services := sets.New[string]()
 	for name := range c.services {
-		if c.selectsClients && h.hasNodePort(c, name) {
+		if c.selectsClients && h.wouldHaveNodePort(c, name) {
 			services.Insert(name)
 		}
 	}
@@ -125,7 +125,7 @@ func (h *hostCheck) bypassFindings(c *candidate) []Finding {
 // where to fix them.
 func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview) []Finding {
 	var findings []Finding
-	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.hasNodePort(c, name) })
+	hasNodePort := slices.ContainsFunc(c.services.UnsortedList(), func(name string) bool { return h.wouldHaveNodePort(c, name) })
 	if hasNodePort && !c.selectsClients && (preview.SelectsClients || len(c.class.spec.SourceRanges) > 0) {
 		findings = append(findings, c.finding(Changes,
 			"Hosts that reach the Nodes can bypass its restrictions through the backends' node ports; "+
@@ -141,24 +141,39 @@ func (h *hostCheck) inheritedFindings(c *candidate, preview ingressnginx.Preview
 	return findings
 }
 
-// hasNodePort reports whether the named backend Service of Ingress c would be reachable on a node port after the
-// migration. Either it has one already, or the agent would create a companion NodePort Service because the proxies do
-// not reach its Pods directly.
-func (h *hostCheck) hasNodePort(c *candidate, name string) bool {
-	svc := h.services[c.ing.Namespace+"/"+name]
-	if svc != nil && svc.Spec.Type == corev1.ServiceTypeExternalName {
-		target, _ := ingressnginx.ServiceNamedBy(strings.TrimSuffix(svc.Spec.ExternalName, "."))
-		svc = h.services[target.String()]
-		if svc == nil {
-			return false
-		}
-	}
+// wouldHaveNodePort reports whether the named backend Service of Ingress c would be reachable on a node port after
+// the migration. Either it has one already, or the agent would create a companion NodePort Service because the proxies
+// do not reach its Pods directly.
+func (h *hostCheck) wouldHaveNodePort(c *candidate, name string) bool {
+	svc := h.effectiveBackend(c, name)
 	if svc == nil {
-		svc = &corev1.Service{}
+		return false
 	}
 
 	isExposed := svc.Spec.Type == corev1.ServiceTypeNodePort || svc.Spec.Type == corev1.ServiceTypeLoadBalancer
-	return (isExposed && !podtargets.LacksNodePorts(svc)) || !h.usesPodTargets(c, svc)
+	hasOwnNodePort := isExposed && !podtargets.LacksNodePorts(svc)
+	needsCompanion := !h.usesPodTargets(c, svc)
+	return hasOwnNodePort || needsCompanion
+}
+
+// effectiveBackend returns the Service whose Pods receive the requests for the named backend of Ingress c.
+//
+// An ExternalName Service is only a DNS alias, so the result is the Service that it points to. The result is nil if
+// it points to anything else, such as a host outside the cluster.
+//
+// A backend that is missing from the input may still exist in the cluster, or be created later. It counts as a
+// Service with default settings.
+func (h *hostCheck) effectiveBackend(c *candidate, name string) *corev1.Service {
+	svc := h.services[c.ing.Namespace+"/"+name]
+	if svc == nil {
+		return &corev1.Service{}
+	}
+	if svc.Spec.Type != corev1.ServiceTypeExternalName {
+		return svc
+	}
+
+	target, _ := ingressnginx.ServiceNamedBy(strings.TrimSuffix(svc.Spec.ExternalName, "."))
+	return h.services[target.String()]
 }
 
 // authenticatorFindings checks the host in auth-url, unless an Ingress serves it.
