@@ -60,7 +60,7 @@ type translation struct {
 	services map[string]networkingv1.IngressServiceBackend
 	// borrowed names the backends of the main Ingress that a canary in another namespace uses.
 	borrowed sets.Set[string]
-	// diverted holds the backends of the canary, if there is one.
+	// diverted maps each path of the canary, if there is one, to the canary's backend for it.
 	diverted map[hostPath]networkingv1.IngressBackend
 }
 
@@ -238,7 +238,14 @@ func (t *translation) answerRules(host string, hasRoot bool, e entry, rule v1alp
 	return answers, false
 }
 
-// backendRules returns the rules that forward the requests for e. rule is the result of ruleFor.
+// backendRules returns the rules that forward the requests for the Ingress path e: one rule, or
+// those of canaryRules for a canary. rule is the result of ruleFor, after exempt has removed the
+// login from a path that needs none.
+//
+// The annotation default-backend names a Service of the Ingress's own, which two steps concern:
+//   - It serves the error pages. If the IngressClass enforces ("locks") its authenticator, a path
+//     without a login loses these pages, so that clients cannot reach that Service through them.
+//   - It gets the path's requests while the path's Service is idle, which means without endpoints.
 func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) []v1alpha1.RouteRule {
 	rule.RewriteHostname = expandUpstreamHost(t.upstreamHost, in.Main.Namespace, e.backend.Service)
 	rule.ErrorPages = t.errorPages(in, e.backend.Service)
@@ -257,7 +264,8 @@ func (t *translation) backendRules(in Input, rule v1alpha1.RouteRule, e entry) [
 	return []v1alpha1.RouteRule{rule}
 }
 
-// ruleFor returns the rule for e, without a backend.
+// ruleFor returns the rule for the Ingress path e, without a backend: the settings that all paths
+// share, with the match and rewrite of e. The second result is set if e cannot become a match.
 func (s *settings) ruleFor(e entry) (v1alpha1.RouteRule, *invalidPath) {
 	rule := s.rule
 	if e.isDefaultBackend() {
@@ -363,7 +371,8 @@ func KeepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend
 	return kept
 }
 
-// dropUnknownExtras removes the error pages and the mirror of rule unless they are among backends.
+// dropUnknownExtras removes the error pages and the mirror of rule if the Route lacks their
+// backends. The rule can serve its requests without them.
 func dropUnknownExtras(rule *v1alpha1.RouteRule, backends sets.Set[string]) {
 	if rule.ErrorPages != nil && !backends.Has(rule.ErrorPages.Backend) {
 		rule.ErrorPages = nil

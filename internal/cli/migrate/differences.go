@@ -28,8 +28,9 @@ func differenceFinding(object string, id ingressnginx.DifferenceID) Finding {
 	return finding
 }
 
-// recordRules collects the rules of the Route that Ingress c would become, by host, so that checkDifferences can
-// examine each host as a whole.
+// recordRules collects the rules of the Route that Ingress c would become, by host and class.
+// Several Ingresses can share a host, and checkDifferences needs all of its rules. For example, if
+// its paths differ in limits or error pages, Fairlead redirects requests with repeated slashes.
 func (h *hostCheck) recordRules(c *candidate, spec v1alpha1.RouteSpec) {
 	for _, host := range spec.VirtualHosts {
 		for _, name := range routespec.Hostnames(host) {

@@ -72,7 +72,11 @@ func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	return res, err
 }
 
-// retryDuringStartup sends r to an API server that has just started, and repeats it while it is rejected.
+// retryDuringStartup sends an informer's list or watch to an API server that is back after an
+// outage. Such a server can still reject valid requests while it loads RBAC roles and CRDs, and the
+// informer would react with its own long backoff, during which its cache is stale.
+// retryDuringStartup therefore repeats r, and returns a rejection only after startupGracePeriod or
+// if r is canceled.
 func (p *reconnectTransport) retryDuringStartup(r *http.Request) (*http.Response, error) {
 	started := time.Now()
 	for retries := 0; ; retries++ {

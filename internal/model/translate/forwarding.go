@@ -71,8 +71,13 @@ func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding 
 	return lb.ForwardProbeDirect
 }
 
-// exposesHostPort reports whether direct forwarding could deliver the packets of f to a program on one
-// of the hosts. They keep the frontend's port, and a host accepts them if it has the frontend's address.
+// exposesHostPort reports whether directly forwarded packets of f could arrive at a host's own port
+// instead of at the Service. The caller then switches f to NAT, and reports hostPortProblem. hosts
+// holds the targets of p that are this proxy's host or belong to the hub's control plane.
+//
+// Direct forwarding keeps the frontend's address and port. A host that has this address, for
+// example because the proxy added it, treats the packets as its own. A tenant could therefore
+// choose port 22 to reach the host's SSH daemon.
 func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, p *lb.Pool, hosts []netip.Addr) bool {
 	if f.Forwarding == lb.ForwardNAT || len(hosts) == 0 {
 		return false
@@ -83,13 +88,17 @@ func (b *Builder) exposesHostPort(n *namespace, f *lb.Frontend, p *lb.Pool, host
 	}
 	isAdded := slices.ContainsFunc(n.snapshot.Frontends, assigns) || slices.ContainsFunc(n.snapshot.HTTPFrontends, assigns)
 	if n.isHubCluster() {
-		// On an added address, the data plane passes the packets to the Service's node port, or refuses them.
+		// The hosts are Nodes of the Service's own cluster. On an added address, the data plane
+		// passes the packets to the Service's node port, so they reach no daemon. DiscardPort means
+		// that the Service has no node port. The host would then refuse the packets, so f needs NAT.
 		return isAdded && p.Port == lb.DiscardPort
 	}
 	hostHasAddress := isAdded || b.targetRules.local.Contains(f.ID.Address)
 	return hostHasAddress && !b.isHostPortAllowed(n.tenant != nil, f.ID.Protocol, f.ID.Port, hosts)
 }
 
+// isHubCluster reports whether n belongs to the Tenant of the hub's own cluster, which may use the
+// hub's Nodes as targets.
 func (n *namespace) isHubCluster() bool { return n.tenant != nil && n.tenant.Spec.AllowHubNodes }
 
 // natFrontend returns f without direct forwarding. It reuses an equal frontend from the sorted list previous.

@@ -31,7 +31,8 @@ const (
 // cgroupMemory is the memory of a cgroup that the kernel cannot reclaim, in bytes.
 type cgroupMemory struct{ anonymous, sockets int64 }
 
-// memoryStatPath returns the file with the memory of this process's cgroup, or "" without cgroup v2.
+// memoryStatPath returns the file with the memory of this process's cgroup, or "" without cgroup v2
+// or without a memory limit.
 func memoryStatPath() string {
 	dir, limit := socketmem.Cgroup()
 	// A cgroup without a limit can hold any other programs.
@@ -86,9 +87,12 @@ func (s memoryState) runtimeKeys() map[string]string {
 	return keys
 }
 
-// watchMemory passes the socket memory of Envoy's cgroup to Envoy's runtime keys until ctx is done. That memory
-// counts toward the container's limit, but Envoy's overload manager sees only the heap. The proxy reads the value for
-// its buffer limits, and near the limit, the keys make Envoy refuse all requests.
+// watchMemory passes the socket memory of Envoy's cgroup to Envoy's runtime keys until ctx is done.
+// That memory counts toward the container's limit, but Envoy's overload manager sees only the heap.
+// Near the limit, the kernel evicts Envoy's code, so Envoy hangs instead of being OOM-killed.
+//
+// To prevent that, the proxy reads the value for its buffer limits. If the proxy is down or too
+// late, the keys make Envoy refuse all requests.
 func (s Supervisor) watchMemory(ctx context.Context, a *admin) {
 	path := memoryStatPath()
 	if path == "" {
