@@ -20,7 +20,9 @@ type purger interface {
 	Purge() error
 }
 
-// CleanupDataplane removes any state that the named data plane left on this host.
+// CleanupDataplane implements `fairlead proxy cleanup`. A stopped proxy leaves its rules, addresses and
+// routes on the host, so that traffic continues during a restart. CleanupDataplane removes them, including
+// those of the named data plane, without contacting the hub.
 func CleanupDataplane(name string, log *slog.Logger) error {
 	dp, err := newDataplane(name, DataplaneOptions{Logger: log})
 	if err != nil {

@@ -193,8 +193,9 @@ func (p *proxyPod) followNode(ctx context.Context, node *corev1.Node) error {
 	return p.updateProxy(ctx, node, drainCauseOf(node, state))
 }
 
-// waitForNodeDeletion keeps the Proxy in step with the Node. It returns true when the Node is deleted,
-// and false when ctx is done.
+// waitForNodeDeletion runs for the life of a proxy's Pod. It drains the proxy while its Node is cordoned or
+// no longer needs one, and ends that drain afterward. It returns true when the Node is deleted, so that the
+// proxy decommissions itself, and false when ctx is done.
 func (p *proxyPod) waitForNodeDeletion(ctx context.Context) bool {
 	changed := make(chan struct{}, 1)
 	go p.watchNode(ctx, changed)
@@ -278,8 +279,9 @@ func (p *proxyPod) checkRemoved(ctx context.Context) (bool, error) {
 	return namespace.DeletionTimestamp != nil, err
 }
 
-// mayEnterStandby reports whether the proxy may discard its state. A hub restore can bring back an
-// outdated label, and the manager then needs that state to rebuild the allocations.
+// mayEnterStandby reports whether a proxy whose Pod is evicted only by the manager's placement label may
+// decommission itself and discard its checkpoint. It must have been drained or serve nothing. A hub restore
+// can bring back an outdated label, and the manager then needs that state to rebuild the allocations.
 func (p *proxyPod) mayEnterStandby(ctx context.Context) (bool, error) {
 	proxy := &v1alpha1.Proxy{}
 	err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy)

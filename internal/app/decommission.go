@@ -40,7 +40,8 @@ type DecommissionOptions struct {
 	Logger     *slog.Logger
 }
 
-// DecommissionProxy takes a proxy out of service and waits for that to complete.
+// DecommissionProxy takes a proxy out of service and waits for that to complete. It then removes the rules,
+// routes, tunnels and state files that the proxy has left on this host.
 func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	if err := checkProxyName(o.Name); err != nil {
 		return err

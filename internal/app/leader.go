@@ -88,6 +88,8 @@ func (a annotatingLeases) Update(ctx context.Context, l *coordinationv1.Lease, o
 	return a.LeaseInterface.Update(ctx, a.annotated(l), o)
 }
 
+// annotated returns a copy of a leader election Lease with this process's version and the kinds that it fails
+// to watch. The CLI reads them from the Lease.
 func (a annotatingLeases) annotated(l *coordinationv1.Lease) *coordinationv1.Lease {
 	l = l.DeepCopy()
 	metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationVersion, version.String())

@@ -214,8 +214,9 @@ func newManager(
 	return l, nil
 }
 
-// hubUID returns the UID of the hub's kube-system namespace. It fails if the hub's resource
-// versions are not integers, because the manager must be able to compare them.
+// hubUID returns the UID of the hub's kube-system namespace, by which the write fence notices that the hub
+// was replaced. It fails if the hub's resource versions are not integers, because the manager must be able to
+// compare them.
 func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kube.NamespaceKind)

@@ -41,8 +41,9 @@ func (c *Cluster) CheckHubFields(ctx context.Context) error {
 	return c.checkFields(ctx, definitions)
 }
 
-// CheckCRDUpdate returns ErrUnknownFields if this version's CRDs would prune a field of a Route or LoadBalancer.
-// Proxies would then serve the object without it. It lists objects only if the update removes fields from their CRD.
+// CheckCRDUpdate returns ErrUnknownFields if this version's CRDs would prune a field of a Route or
+// LoadBalancer. Proxies would then serve the object without it. It lists objects only if the update removes
+// fields from their CRD. A Helm hook calls it to stop such a change of version.
 func (c *Cluster) CheckCRDUpdate(ctx context.Context) error {
 	definitions, err := hubCRDs("LoadBalancer", "Route")
 	if err != nil {

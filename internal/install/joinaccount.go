@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// issueSingleUse creates a join account and returns its token, which invalidates the previous one. The
-// account can write its claim, and gets the given rules in its namespace.
+// issueSingleUse returns a join token that an agent or proxy can exchange only once. It creates a separate
+// ServiceAccount for the token, which invalidates the previous one. That account gets the given rules in its
+// namespace, and can update its claim: the RoleBinding in which the token's first user records a nonce.
 func (h *Hub) issueSingleUse(
 	ctx context.Context, join credential.JoinAccount, ttl time.Duration, rules ...rbacv1.PolicyRule,
 ) (*JoinToken, error) {

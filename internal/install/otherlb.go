@@ -57,7 +57,9 @@ type OtherLoadBalancer struct {
 	AgentWasDefault bool
 }
 
-// FindOtherLoadBalancer looks for another controller that serves Services without a class.
+// FindOtherLoadBalancer looks for another controller that serves Services without a class, such as MetalLB or
+// the ServiceLB of k3s. A new agent then leaves those Services alone, so that two controllers do not compete
+// for them.
 func FindOtherLoadBalancer(ctx context.Context, c client.Client) (OtherLoadBalancer, error) {
 	var other OtherLoadBalancer
 	err := eachItem(ctx, c, &corev1.ServiceList{}, func(s *corev1.Service) error {

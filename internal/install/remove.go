@@ -145,6 +145,7 @@ func describeRetained(kind string, o client.Object) string {
 }
 
 // isRefused reports whether a LoadBalancer or Route has no address, for a reason that waiting does not fix.
+// Such an object serves no traffic, so it does not block a leave or an uninstall.
 func isRefused(o client.Object) bool {
 	var addresses int
 	var conditions []metav1.Condition
@@ -523,8 +524,9 @@ func (c *Cluster) hasObjects(ctx context.Context, list client.ObjectList) (bool,
 	return meta.LenList(list) > 0, err
 }
 
-// agentManifests returns the RBAC manifests that only the agent needs, in the order of their
-// installation. If the cluster may also be a hub, it omits those that a hub needs too.
+// agentManifests returns the RBAC manifests that only the agent needs, in the order of their installation. If
+// the cluster may also be a hub, it omits those that a hub needs too. removeAgent deletes them when a cluster
+// leaves.
 func (c *Cluster) agentManifests(ctx context.Context) ([]*unstructured.Unstructured, error) {
 	tenant, tenantErr := rbac.Tenant()
 	ingress, ingressErr := rbac.Ingress()

@@ -28,8 +28,9 @@ func (h *Hub) revokeAccount(ctx context.Context, account *corev1.ServiceAccount)
 	return nil
 }
 
-// recordRevocation tells the admission policy fairlead-tokens the account's UID. It uses a permission, because
-// that policy can query the authorizer. The permission grants nothing: no ServiceAccount has a colon in its name.
+// recordRevocation keeps the tokens of a ServiceAccount that is about to be deleted from being renewed. It
+// tells the admission policy fairlead-tokens the account's UID in the form of a permission, because that
+// policy can query the authorizer. The permission grants nothing: no ServiceAccount has a colon in its name.
 func (h *Hub) recordRevocation(ctx context.Context, account *corev1.ServiceAccount) error {
 	name := metav1.ObjectMeta{Namespace: account.Namespace, Name: "revoked:" + string(account.UID)}
 	role := &rbacv1.Role{ObjectMeta: name, Rules: []rbacv1.PolicyRule{{

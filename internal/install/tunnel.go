@@ -167,8 +167,9 @@ func (h *Hub) checkRoutedPath(ctx context.Context, namespace string) error {
 	return cmp.Or(balancersErr, routesErr)
 }
 
-// removeOrphans deletes the agent's LoadBalancers that have outlived their Tenant. Proxies retain the Tenant,
-// and its tunnel, while these have addresses.
+// removeOrphans handles a Leave for a Tenant that is already gone, but whose agent's LoadBalancers remain.
+// Proxies retain the Tenant, and its tunnel, while these have addresses. It deletes them if force is true,
+// and otherwise returns an error that names one.
 func (h *Hub) removeOrphans(ctx context.Context, tenant string, force bool) error {
 	namespaces, tenants := &corev1.NamespaceList{}, &v1alpha1.TenantList{}
 	if err := cmp.Or(h.List(ctx, namespaces, client.MatchingLabels{v1alpha1.LabelTenant: tenant}), h.List(ctx, tenants)); err != nil {

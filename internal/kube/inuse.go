@@ -9,7 +9,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// HasLoadBalancerOrRoute reports whether a cache has a LoadBalancer or a Route that matches filter.
+// HasLoadBalancerOrRoute reports whether a cache has a LoadBalancer or a Route that matches filter. The
+// manager uses it to tell whether a class or a Tenant is still in use.
 func HasLoadBalancerOrRoute(ctx context.Context, cache client.Reader, filter client.ListOption) (bool, error) {
 	balancers := &clusterv1.LoadBalancerList{}
 	if err := cache.List(ctx, balancers, filter, client.Limit(1), client.UnsafeDisableDeepCopy); err != nil {

@@ -104,7 +104,9 @@ func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield f
 
 func isCheckEnabled(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
 
-// presume records the targets that count as unhealthy when next replaces running.
+// presume records the targets that count as unhealthy when next replaces running. That lasts only until their
+// first health check result, and keeps traffic from new targets that may not serve yet; see
+// presumedUnhealthy.
 func (h *healthTracker) presume(running, next *lb.Config) {
 	for check, entries := range presumedUnhealthy(running, next) {
 		for a := range entries {
@@ -170,8 +172,9 @@ func (h *healthTracker) current() lb.Health {
 	return results
 }
 
-// overlay merges two sets of health check results into h, preferring current over fallback. missing
-// holds the results that came from fallback.
+// overlay fills in assumed health for the targets that have no health check result yet. h holds current, plus
+// the entries of fallback that current lacks. missing holds only those entries, and the caller keeps it as
+// the next fallback, so that an assumption ends with the first real result.
 func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 	for check, entries := range fallback {
 		for a, v := range entries {
@@ -246,7 +249,9 @@ func (h *healthTracker) invalidateFallbacks(c watch.Change) {
 	}
 }
 
-// updateFallbacks passes the fallbacks of each changed tenant to the health checker.
+// updateFallbacks passes the fallbacks of each changed tenant to the health checker. A fallback is other
+// evidence that decides a target's health when its check is inconclusive, such as the node ports of a Node
+// whose health port is unreachable.
 func (h *healthTracker) updateFallbacks(applied *lb.Config, fallbacksOf func(lb.TenantID, *lb.Snapshot) lb.Fallbacks) {
 	for id := range h.fallbackSources {
 		if applied.Tenants[id] == nil {

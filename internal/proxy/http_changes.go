@@ -207,7 +207,8 @@ func pendingPort(id lb.FrontendID) lb.Problem {
 	}
 }
 
-// removedHTTPTargets returns the targets that can receive HTTP requests in before, but not in next.
+// removedHTTPTargets returns the targets that can receive HTTP requests in before, but not in next. Until the
+// HTTP data plane confirms the change, the proxy must not report them as drained.
 func removedHTTPTargets(before, next *lb.Config, changes lb.Changes) []tenantTarget {
 	// A Route that loses a backend also loses its pool.
 	tenants := sets.New[lb.TenantID]()
@@ -252,7 +253,9 @@ func httpTargets(s *lb.Snapshot) sets.Set[lb.TargetKey] {
 	return targets
 }
 
-// changesRoutePool reports whether a pool that a Route uses has changed.
+// changesRoutePool reports whether a pool that a Route uses has changed. A pool holds a backend's port,
+// health check and balancing settings, so the proxy's reports wait for the HTTP data plane to apply such a
+// change.
 func changesRoutePool(next *lb.Config, changes lb.Changes) bool {
 	return slices.ContainsFunc(changes.Pools, func(change lb.PoolChange) bool {
 		if change.Old == nil || change.New == nil {

@@ -39,7 +39,9 @@ func (q *publishQueue) hold(update report.Update, changes lb.Changes, awaited in
 	q.queueLayer4Frontends(changes.Frontends)
 }
 
-// takeDue removes the Updates whose wait has ended, and adds their frontends to the next announcement.
+// takeDue removes and returns the Updates that may now be reported to the hub: those whose HTTP changes the
+// data plane has confirmed, or all of them once the grace period is over. It also queues their frontends for
+// the announcer.
 func (q *publishQueue) takeDue(unconfirmed *httpChanges) []heldUpdate {
 	n := len(q.held)
 	if unconfirmed.inGracePeriod() {
@@ -105,8 +107,9 @@ func (q *publishQueue) queueHTTPFrontends(changes []lb.FrontendChange) {
 	q.unannounced = append(q.unannounced, changes...)
 }
 
-// unservedHTTPPorts returns one problem for each HTTP frontend that the announcer knows and that
-// accepts no connections. A port with an unconfirmed change still serves its previous settings.
+// unservedHTTPPorts returns one problem for each HTTP frontend that the announcer knows and that accepts no
+// connections. A port with an unconfirmed change still serves its previous settings. The monitor and the
+// announcer use the result to leave such addresses to the peers.
 func (q *publishQueue) unservedHTTPPorts(httpProblems []lb.Problem, unconfirmed *httpChanges) []lb.Problem {
 	if len(httpProblems) == 0 && unconfirmed.settled() {
 		return nil

@@ -139,7 +139,8 @@ func (t *Table) isDecided() bool {
 	}
 }
 
-// remove deletes the table. Turning the tunnel off may have removed it already, along with the agent's permission.
+// remove deletes all aliases and their ConfigMaps once the Tenant has no tunnel. It ignores Forbidden errors,
+// because turning the tunnel off may have removed the ConfigMaps already, along with the agent's permission.
 func (t *Table) remove(ctx context.Context) error {
 	if t.entries == nil {
 		if err := t.read(ctx); err != nil && !apierrors.IsForbidden(err) {

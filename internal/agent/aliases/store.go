@@ -18,7 +18,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// read loads the allowed networks and, the first time, the table. It marks the ConfigMaps that were lost or edited.
+// read loads the CIDRs that each namespace may publish besides its Pods and, the first time, the stored
+// aliases. The connectors forward whatever the table's ConfigMaps say, so read also marks those that were lost
+// or edited, and flush then writes them again.
 func (t *Table) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()

@@ -23,7 +23,9 @@ const (
 	creationTimeout = 10 * time.Minute
 )
 
-// sweep closes the ports whose drain has ended and the aliases whose target is gone, and frees unused aliases.
+// sweep takes away the tunnel access that sources no longer publish. It closes the ports whose drain has ended,
+// and the aliases whose target is gone. A closed alias stays reserved for reuseDelay and while a TargetGroup in
+// the hub lists it, so that a proxy that still uses it cannot reach another Pod.
 func (t *Table) sweep(ctx context.Context, hub hubState, now time.Time) error {
 	for origin, byName := range t.published {
 		maps.DeleteFunc(byName, func(name string, p publication) bool {

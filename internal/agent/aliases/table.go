@@ -222,7 +222,9 @@ func (t *Table) identify(ctx context.Context, namespace string, target v1alpha1.
 	return id, nil
 }
 
-// check returns why the tunnel must not lead to a target, or nil. It ignores the Tenant, which the hub controls.
+// check returns why the tunnel must not lead to a target, or nil. A namespace may publish only its own Pods,
+// and the CIDRs that NetworksConfigMap lists for it. check ignores the Tenant, so that the hub cannot widen its
+// own access to the cluster.
 func (t *Table) check(id identity) *diagnostic.Problem {
 	if !id.address.IsGlobalUnicast() || lb.IsSensitive(id.address.Unmap()) {
 		return diagnostic.Problemf(feedback.ReasonEndpointNotAllowed,
@@ -257,8 +259,9 @@ func missing(wanted, open []uint16) []uint16 {
 	return sets.List(sets.New(wanted...).Delete(open...))
 }
 
-// open adds ports to the alias of a target, which it allocates if necessary. It changes nothing if that
-// would exceed the share of the target's namespace.
+// open lets the hub reach ports of a target through the tunnel. It adds them to the target's alias, which it
+// allocates if necessary, and returns the alias's index in the tenant's block. It changes nothing if the
+// target's namespace would exceed its share of the table, which all namespaces use.
 func (t *Table) open(id identity, ports tunnel.Target, share func() *share) (index int, refusal *diagnostic.Problem) {
 	index, exists := t.indexes[id]
 	e := &entry{Target: tunnel.Target{Address: id.address}, Owner: id.owner}
@@ -292,8 +295,9 @@ func (t *Table) open(id identity, ports tunnel.Target, share func() *share) (ind
 	return index, nil
 }
 
-// allocate returns a free index whose ConfigMap has room for g. It cycles through the block, so that reuse
-// comes as late as possible.
+// allocate chooses a new alias, and returns its index in the tenant's block. The alias must fit in the
+// namespace's share s of the table, and of the ConfigMap that will store it. allocate cycles through the block,
+// so that a released alias is reused as late as possible.
 func (t *Table) allocate(s *share, g growth) (index int, refusal *diagnostic.Problem) {
 	if refusal := s.check(g); refusal != nil {
 		return 0, refusal

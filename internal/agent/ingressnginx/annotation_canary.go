@@ -210,7 +210,9 @@ func hasCookie(name string) []v1alpha1.HeaderMatch {
 // Both namespaces can have a Service with the same name.
 const borrowedPrefix = "main/"
 
-// useMainBackend is like useBackend, for a backend of in.Main.
+// useMainBackend returns the name by which a rule refers to a backend of the main Ingress. A canary in another
+// namespace cannot resolve that Service, so the backend is recorded for BorrowedBackends to copy from the main
+// Ingress's Route. In all other cases, it is like useBackend.
 func (t *translation) useMainBackend(in Input, backend networkingv1.IngressBackend) string {
 	isForeign := in.Canary != nil && in.Canary.Namespace != in.Main.Namespace
 	if !isForeign || t.rejected || backend.Service == nil {

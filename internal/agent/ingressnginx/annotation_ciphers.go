@@ -28,7 +28,9 @@ func (p *parser) parseCiphers() {
 	}
 }
 
-// ParseCipherList returns the suites in an OpenSSL cipher list. It fails if the list depends on keywords or operators.
+// ParseCipherList splits an OpenSSL cipher list, as in ingress-nginx's ssl-ciphers, into the suites that the
+// proxies offer and those that they lack. It drops entries that make no difference, such as the suites of TLS
+// 1.3. It fails if the list depends on keywords such as HIGH, or on operators.
 func ParseCipherList(text string) (supported, unsupported []string, ok bool) {
 	offered := lb.CipherSuites()
 	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(":, \n", r) }) {

@@ -73,7 +73,9 @@ func (p *parser) parseClientAuth() {
 	p.clientAuth.options = options
 }
 
-// withClientAuth makes the rules of a host ask for client certificates, if the Ingress does. It modifies them.
+// withClientAuth marks the rules of a host as requiring client certificates, if the Ingress has the auth-tls
+// annotations. The setting also protects the paths of other Ingresses on that host, so a host without rules
+// gets a 404 rule to carry it. It modifies rules.
 func (t *translation) withClientAuth(in Input, plan hostPlan, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
 	if !t.clientAuth.enabled || plan.redirectTo != "" {
 		return rules

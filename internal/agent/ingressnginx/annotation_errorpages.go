@@ -85,8 +85,10 @@ func (f fallback) ruleBytes() int {
 	return errorPagesBytes + len(f.statuses)*len("404,")
 }
 
-// errorPages applies custom-http-errors to the rule of a backend. The pages come from the Service in default-backend
-// if that is ready, or else from the default backend of the class. It returns nil if there are none.
+// errorPages applies custom-http-errors to the rule of a backend. The pages come from the Service in
+// default-backend if that is ready, or else from the default backend of the class. It returns nil if there are
+// none. Refusals by the proxy get those pages too, except that the Ingress's own Service does not see them if
+// the IngressClass enforces ("locks") an authenticator or an allow list.
 func (t *translation) errorPages(in Input, backend *networkingv1.IngressServiceBackend) *v1alpha1.ErrorPages {
 	if t.rejected || backend == nil || len(t.fallback.statuses) == 0 {
 		return nil
@@ -132,8 +134,9 @@ func originHeaders(in Input, backend *networkingv1.IngressServiceBackend) []v1al
 	}
 }
 
-// fallBackIfIdle sends the requests of rule to FallbackBackend while its Service has no endpoints. The Route
-// keeps the Service's own backend, so that its node port stays open.
+// fallBackIfIdle sends the requests of rule to the Service in the annotation default-backend while the rule's
+// own Service has no endpoints, with headers that say which Service has failed. The Route keeps the Service's
+// own backend, so that its node port stays open.
 func (t *translation) fallBackIfIdle(in Input, rule *v1alpha1.RouteRule, backend *networkingv1.IngressServiceBackend) {
 	state := in.Prepared.Fallback
 	if t.rejected || backend == nil || !state.Ready || !state.Idle.Has(backend.Name) {

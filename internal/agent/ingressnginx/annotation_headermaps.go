@@ -121,7 +121,8 @@ func (s *settings) useHeaderMap(m headerMap, configMaps ConfigMaps) {
 	}
 }
 
-// setCustomHeader sets a response header to a value without variables, or removes it if value is empty.
+// setCustomHeader applies one entry of the ConfigMap in the annotation custom-headers. It sets that response
+// header to the literal value, or removes it if value is empty.
 func (s *settings) setCustomHeader(name, value string) error {
 	if len(value) > maxHeaderValueLength {
 		return errLongHeaderValue

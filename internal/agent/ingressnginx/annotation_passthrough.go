@@ -13,8 +13,9 @@ func (p *parser) parsePassthrough() {
 	p.passthrough = p.takeBool("ssl-passthrough", false)
 }
 
-// checkPassthrough rejects an Ingress whose restrictions its TLS connections would bypass. It must run
-// after all features.
+// checkPassthrough rejects an Ingress that combines ssl-passthrough with restrictions such as a password or an
+// allow list. The proxies forward its TLS connections undecrypted, so those would bypass the rules. It must run
+// after all other annotations are parsed.
 func (p *parser) checkPassthrough() {
 	// This is how an Ingress opts out of the default allow list of its class.
 	if p.passthrough && !p.rule.SatisfyAny && slices.Equal(p.rule.SourceRanges, []string{"0.0.0.0/0", "::/0"}) {
@@ -26,8 +27,9 @@ func (p *parser) checkPassthrough() {
 	}
 }
 
-// reportBypassedSettings reports what passthrough disables. ingress-nginx ignores the annotation by
-// default, so some charts set it together with settings that need decryption.
+// reportBypassedSettings warns if ssl-passthrough, which forwards TLS connections undecrypted, disables the
+// Ingress's certificates or rewrite-target. ingress-nginx ignores the annotation by default, so some charts set
+// it together with settings that need decryption.
 func (t *translation) reportBypassedSettings(in Input) {
 	if !t.passthrough || t.rejected || in.Canary != nil {
 		return

@@ -282,7 +282,9 @@ func (s *snippetParser) authDirective(d directive) error {
 	return s.setAuthHeader(d.args[0], d.args[1])
 }
 
-// authRequestSet records a variable that holds a header of the authenticator's response.
+// authRequestSet handles nginx's "auth_request_set $user $upstream_http_x_user" in a snippet. It records which
+// header of the authenticator's response the variable holds, so that a later proxy_set_header can pass that
+// header to the backend.
 func (s *snippetParser) authRequestSet(args []string) error {
 	if len(args) != 2 {
 		return errDirectiveArguments
@@ -302,8 +304,9 @@ func (s *snippetParser) authRequestSet(args []string) error {
 	return nil
 }
 
-// withoutAuthSnippetVariables removes the variables that auth-snippet sets from text. They are always empty,
-// because nginx skips auth_request_set in the request to the authenticator.
+// withoutAuthSnippetVariables removes from text, the value of auth-signin, the variables that auth-snippet sets
+// with auth_request_set. They are always empty in nginx, which skips that directive in the request to the
+// authenticator. Left in, they would reject the Ingress as unsupported variables.
 func (p *parser) withoutAuthSnippetVariables(text string) string {
 	directives, _ := parseDirectives(p.remaining["auth-snippet"]) // parseSnippets reports the error.
 	empty := sets.New[string]()

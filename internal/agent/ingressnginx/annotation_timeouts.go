@@ -48,7 +48,9 @@ func parseSeconds(text string, limit int) int {
 	return int(min(number*secondsPerUnit[parts[2]], int64(limit)))
 }
 
-// extendIdleTimeout applies a directive such as grpc_read_timeout if the rule would end requests earlier.
+// extendIdleTimeout applies a timeout directive in a snippet, such as grpc_read_timeout. A rule has only one
+// timeout for silent requests, which covers both directions, so the directive can raise it but never lower it.
+// It ignores other directives.
 func (s *settings) extendIdleTimeout(d directive) {
 	if len(d.args) != 1 || (!strings.HasSuffix(d.name, "_read_timeout") && !strings.HasSuffix(d.name, "_send_timeout")) {
 		return

@@ -42,7 +42,8 @@ var synonyms = map[string]string{
 // shares memory with it.
 //
 // A canary gets none, because it has the settings of its main Ingress. Neither does the solver of an ACME
-// challenge, which the certificate authority must reach, unless the class locks its restrictions.
+// challenge, which the certificate authority must reach, unless spec.locks of the class enforces its
+// authenticator or allow list on every Ingress.
 func WithDefaults(ing *networkingv1.Ingress, class ingressv1.IngressClassParametersSpec) *networkingv1.Ingress {
 	if len(class.DefaultAnnotations) == 0 {
 		return ing

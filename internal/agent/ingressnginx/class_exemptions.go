@@ -26,7 +26,9 @@ func inheritedAuth(annotations map[string]string) authKinds {
 	}
 }
 
-// LacksAuthentication reports whether ing has a path with neither passwords nor an authenticator.
+// LacksAuthentication reports whether ing has a path that clients can reach with neither a password nor an
+// authenticator. noAuthPaths lists the paths that its class exempts. The agent uses it to warn about an
+// auth-url on the Ingress's own host, which needs such a path to answer.
 func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
 	required := authKinds{passwords: annotationValue(ing, "auth-type") != "", authenticator: annotationValue(ing, "auth-url") != ""}
 	if required == (authKinds{}) {
@@ -59,6 +61,7 @@ func (s *settings) hideClassIdentity(class ingressv1.IngressClassParametersSpec)
 }
 
 // identityHeaders returns the request headers that the authenticator of rule sets, also through a snippet.
+// Backends may trust these headers, so they must be removed from requests that skip the authenticator.
 func identityHeaders(rule v1alpha1.RouteRule) []string {
 	if rule.ExternalAuth == nil {
 		return nil
@@ -77,9 +80,10 @@ func identityHeaders(rule v1alpha1.RouteRule) []string {
 	return headers
 }
 
-// exempt removes the login or the HTTPS redirect from the rule for e if the class lists the path in noAuthPaths or
-// noRedirectPaths. noAuthPaths removes only the login that the class added. A path for ACME HTTP-01 challenges loses
-// any login, unless it is rewritten or the class locks its authenticator.
+// exempt removes the login or the HTTPS redirect from the rule for the Ingress path e if the class lists the
+// path in noAuthPaths or noRedirectPaths. noAuthPaths removes only the login that the class added. A path for
+// ACME HTTP-01 challenges loses any login, unless it is rewritten or spec.locks of the class enforces its
+// authenticator on every Ingress.
 func (t *translation) exempt(class ingressv1.IngressClassParametersSpec, rule *v1alpha1.RouteRule, e entry) {
 	if rule.RedirectToHTTPS && t.isListed(e, "noRedirectPaths", class.NoRedirectPaths) {
 		rule.RedirectToHTTPS = false
@@ -111,7 +115,9 @@ func dropUnlockedErrorPages(class ingressv1.IngressClassParametersSpec, rule *v1
 // matchesOnlyChallenges reports whether e is for a certificate authority, which cannot authenticate.
 func (e entry) matchesOnlyChallenges() bool { return e.staysWithin([]string{lb.ACMEChallengePath}) }
 
-// isListed is like staysWithin. It also reports an expression that only seems to be covered by the named field.
+// isListed reports whether prefixes, the exempt paths in the named field of the class (noAuthPaths or
+// noRedirectPaths), cover all requests for the Ingress path e. It warns about a regular expression that starts
+// with such a prefix, because that can match other requests and so is not exempt.
 func (t *translation) isListed(e entry, field string, prefixes []string) bool {
 	if e.staysWithin(prefixes) {
 		return true

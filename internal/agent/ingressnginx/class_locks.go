@@ -48,7 +48,9 @@ func (s *settings) rejectForLock(setting, fix string) {
 // LocksAccess reports whether no Ingress of the class may choose a backend that all clients can reach.
 func (in Input) LocksAccess() bool { return locksAccess(in.Class) }
 
-// checkLocks refuses a lock that has nothing to enforce, or whose setting takes input from the Ingress's namespace.
+// checkLocks validates spec.locks of IngressClassParameters, which lists the settings that no Ingress may
+// weaken. A lock is invalid if the class lacks that setting, or if an Ingress's namespace could still influence
+// it.
 func (v *classValidator) checkLocks(class ingressv1.IngressClassParametersSpec) {
 	if len(class.Locks) == 0 {
 		return

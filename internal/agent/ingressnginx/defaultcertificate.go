@@ -6,8 +6,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// RedirectsWithoutTLS reports whether host sends clients to HTTPS although no Ingress has it in spec.tls.
-// It ignores a generated hostname that is an alias of another host, because the Ingress does not list it.
+// RedirectsWithoutTLS reports whether host sends clients to HTTPS although no Ingress has it in spec.tls. Those
+// clients then depend on a default certificate, so callers check that there is one. It ignores a generated
+// hostname that is an alias of another host, because the Ingress does not list it.
 func (in Input) RedirectsWithoutTLS(host v1alpha1.VirtualHost) bool {
 	if in.Canary != nil || len(host.Hostnames) == 0 || len(host.Passthrough) > 0 {
 		return false

@@ -49,7 +49,8 @@ type invalidPath struct {
 	why string
 }
 
-// dropPath reports an invalid path of host, and returns the replacement for its rule.
+// dropPath reports a path of host that cannot become a rule. If the Ingress restricts access, it returns a rule
+// that refuses the host, because another Ingress could otherwise serve that path unrestricted.
 func (t *translation) dropPath(host string, path *invalidPath) []v1alpha1.RouteRule {
 	denial := t.denial()
 	if len(denial) == 0 {

@@ -105,9 +105,10 @@ func (t *translation) ingressDifferences(in Input) []DifferenceID {
 	return t.differences
 }
 
-// answersOutside reports whether a conditional response of a snippet may apply to paths that the regular expression e
-// does not match, which it would not in nginx. That happens because narrowAnswer compares only how both start. As a
-// sample of the response's paths, this tests their literal start.
+// answersOutside reports whether a conditional response of a snippet may apply to paths that the regular
+// expression e does not match, which it would not in nginx. That happens because narrowAnswer compares only how
+// both start. As a sample of the response's paths, this tests their literal start. "migrate check" reports such
+// a response as a difference.
 func (s *settings) answersOutside(e entry) bool {
 	expression, err := s.pathExpression(e)
 	if err != nil {

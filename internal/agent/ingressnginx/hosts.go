@@ -61,8 +61,9 @@ func planHosts(in Input) []hostPlan {
 	return in.Access.filter(plans)
 }
 
-// planNamedHosts returns the hosts of the rules, and then the generated name unless it is "" or one of
-// them. The generated name gets the paths without a host, or else those of the first host.
+// planNamedHosts assigns paths to the hosts in spec.rules, and to generated, the hostname that Fairlead gives
+// the Ingress, unless that is "". The generated name serves the paths without a host, or else repeats those of
+// the first host.
 func planNamedHosts(hosts []string, generated string, pathsByHost map[string][]entry) []hostPlan {
 	hostless := pathsByHost[""]
 
@@ -150,8 +151,9 @@ func certificateFor(in Input, host string) string {
 	return cmp.Or(exact, wildcard, named, others)
 }
 
-// ListedHosts returns the names that planHosts can return for ing, without building their paths.
-// generated is the generated name of ing, or "". It is in the result only if ing lists it.
+// ListedHosts returns the hostnames that ing would serve, with "" for its rules without a host. The agent uses
+// them to decide which namespace owns each host, and to index Ingresses by host. Unlike planHosts, it builds no
+// paths. generated is the hostname that Fairlead gives ing, or "". It is in the result only if ing lists it.
 func ListedHosts(ing *networkingv1.Ingress, generated string) []string {
 	var hosts []string
 	seen := sets.New("")

@@ -25,7 +25,8 @@ func tlsEntries(ing *networkingv1.Ingress, host string) []networkingv1.IngressTL
 	return found
 }
 
-// usesTLS reports whether a host is meant to be served over HTTPS, even if it has no certificate yet.
+// usesTLS reports whether a host is meant to be served over HTTPS, even if it has no certificate yet. By
+// default, such a host redirects plain HTTP to HTTPS.
 func (in Input) usesTLS(host string) bool {
 	if in.Hosts[host].tls || certificateFor(in, host) != "" {
 		return true
@@ -64,7 +65,8 @@ const defaultHSTS = "max-age=31536000; includeSubDomains"
 
 var hstsPattern = regexp.MustCompile(`^max-age=[0-9]{1,10}(; includeSubDomains)?(; preload)?$`)
 
-// hstsHeader converts the value of the annotation.
+// hstsHeader converts the value of Fairlead's HSTS annotation to a Strict-Transport-Security header. "false"
+// gives "", which means no header. Any value other than "" and "true" is the header itself.
 func hstsHeader(value string) (header string, valid bool) {
 	value = strings.TrimSpace(value)
 	switch value {

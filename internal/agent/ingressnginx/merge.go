@@ -122,7 +122,8 @@ func MergeHosts(main *networkingv1.Ingress, neighbors map[string][]*networkingv1
 	return hosts
 }
 
-// hostsWithSecret returns the names and wildcards for which spec.tls names a Secret.
+// hostsWithSecret returns the names and wildcards for which spec.tls names a Secret. MergeHosts uses them to
+// decide whether ing can supply the certificate for another Ingress's www redirect.
 func hostsWithSecret(ing *networkingv1.Ingress) sets.Set[string] {
 	names := sets.New[string]()
 	for _, tls := range boundedTLS(ing) {
@@ -133,8 +134,9 @@ func hostsWithSecret(ing *networkingv1.Ingress) sets.Set[string] {
 	return names
 }
 
-// namespaceFirst returns members with those of namespace at the start, so that no other namespace can displace
-// their aliases.
+// namespaceFirst returns the Ingresses of a host with those of namespace at the start. An Ingress inherits only
+// a limited number of extra hostnames (server-alias) from them, in this order, so another namespace cannot
+// displace those of its own.
 func namespaceFirst(members []*member, namespace string) []*member {
 	var own, foreign []*member
 	for _, m := range members {

@@ -60,7 +60,8 @@ func nginxTemplate(text string) (v1alpha1.Template, error) {
 	return v1alpha1.Template(converted), nil
 }
 
-// templateVariableFor returns "" if a Template has no equivalent of the nginx variable.
+// templateVariableFor returns the variable of a Route's Template that replaces an nginx variable in an
+// annotation, such as "header.x-user" for http_x_user. It returns "" if there is none.
 func templateVariableFor(name string) string {
 	if variable, ok := templateVariables[name]; ok {
 		return variable

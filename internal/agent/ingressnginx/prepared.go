@@ -85,7 +85,9 @@ func (p *Prepared) Has(backend string) bool {
 	return slices.ContainsFunc(p.Backends, func(b v1alpha1.RouteBackend) bool { return b.Name == backend })
 }
 
-// Borrow gives a canary the named backend of mainRoute, if that is not nil and has it.
+// Borrow copies the named backend from mainRoute, the Route of a canary's main Ingress, if that is not nil and
+// has it. A canary has the annotations of its main Ingress, so it needs the same backends for them, such as the
+// authenticator.
 func (p *Prepared) Borrow(mainRoute *v1alpha1.Route, name string) {
 	if mainRoute == nil {
 		return

@@ -38,8 +38,9 @@ type Preview struct {
 	Route v1alpha1.RouteSpec
 }
 
-// PreviewIngress translates main, or its canary unless that is nil. It needs no cluster. byHost holds
-// the Ingresses that list each host, except canaries. All Ingresses already have their defaults.
+// PreviewIngress predicts for "migrate check" how the agent would translate main, or its canary unless that is
+// nil. It needs no cluster, and assumes that the Secrets and Services are usable. byHost holds the Ingresses
+// that list each host, except canaries. All Ingresses already have the default annotations of their class.
 func PreviewIngress(
 	main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress, class ingressv1.IngressClassParametersSpec,
 ) Preview {
@@ -108,6 +109,9 @@ func PreviewIngress(
 	return preview
 }
 
+// placeholderBackends returns a backend without targets for each name that the rules of t refer to. A preview
+// resolves no Services, but "migrate check" needs a complete Route to run the proxies' validation and to
+// estimate its budget.
 func placeholderBackends(t *Result) (backends []v1alpha1.RouteBackend) {
 	names := sets.KeySet(t.Services)
 	for name := range t.translation.borrowed {
@@ -125,7 +129,8 @@ func placeholderBackends(t *Result) (backends []v1alpha1.RouteBackend) {
 	return backends
 }
 
-// previewInput assumes that the Secrets in spec.tls are usable, and that all neighbors may use their hosts.
+// previewInput builds the Input for PreviewIngress without the agent's lookups. It assumes that the Secrets in
+// spec.tls are usable, and that the other Ingresses in byHost may all use the hosts that they share with main.
 func previewInput(main, canary *networkingv1.Ingress, byHost map[string][]*networkingv1.Ingress) Input {
 	in := Input{
 		Main:         main,

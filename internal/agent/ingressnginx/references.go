@@ -11,7 +11,8 @@ import (
 // The functions in this file are cheap enough for indexes and watches. They do not parse all annotations,
 // so they may name objects that the translation does not use.
 
-// SecretsOf returns the Secrets that the spec and annotations of ing name, possibly with duplicates.
+// SecretsOf returns the Secrets that the spec and annotations of ing name, possibly with duplicates. The agent
+// indexes Ingresses by them, to reconcile an Ingress when one of its Secrets changes.
 func SecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	keys := TLSSecretsOf(ing)
 	for _, reference := range []string{
@@ -29,7 +30,8 @@ func SecretsOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	return keys
 }
 
-// ServicesOf is like SecretsOf, for Services.
+// ServicesOf returns the Services that ing may use as backends, or names in default-backend, mirror-target or
+// auth-url. The agent indexes Ingresses by them, to reconcile an Ingress when one of its Services changes.
 func ServicesOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	var keys []types.NamespacedName
 	for _, e := range entries(ing) {
@@ -52,7 +54,9 @@ func ServicesOf(ing *networkingv1.Ingress) []types.NamespacedName {
 	return keys
 }
 
-// CopiesOf returns the names of the RouteCertificates that the annotations of ing may need.
+// CopiesOf returns the names of the RouteCertificates that may hold the hub's copies of the password file and
+// of the client certificate for backends that the annotations of ing name. The agent keeps them when it deletes
+// unused copies.
 func CopiesOf(ing *networkingv1.Ingress) []string {
 	var names []string
 	if key, ok := LocalReference(ing.Namespace, annotationValue(ing, "auth-secret")); ok {
@@ -64,7 +68,9 @@ func CopiesOf(ing *networkingv1.Ingress) []string {
 	return names
 }
 
-// AuthenticatorHosts returns the hosts that the auth-url of ing leads to.
+// AuthenticatorHosts returns the host in the auth-url of ing, or all hosts of ing if that URL has a variable
+// such as $host. Another Ingress may serve that host, so the agent uses the result to find the Ingresses that
+// depend on each other.
 func AuthenticatorHosts(ing *networkingv1.Ingress) []string {
 	p := newParser(ing.Annotations, "auth-url")
 	p.parseExternalAuth()

@@ -44,7 +44,9 @@ func Translate(in Input) *Result {
 	}
 }
 
-// ConfigureBackend applies the annotations to the backend for one of r.Services.
+// ConfigureBackend applies the annotations about connections to backends, such as backend-protocol,
+// load-balance and proxy-ssl-verify. The controller calls it for the backend that it has resolved for each of
+// r.Services.
 func (r *Result) ConfigureBackend(backend *v1alpha1.RouteBackend) {
 	t := r.translation
 	backend.ConnectTimeout = t.connectTimeout

@@ -57,7 +57,8 @@ func (t *translation) planWithinLimits(in Input) ([]hostPlan, error) {
 	return plans, nil
 }
 
-// boundedTLS returns spec.tls, or nil if that is too large to search for each host. Such an Ingress is not served.
+// boundedTLS returns spec.tls, or nil if that has too many entries or hosts. Callers search it for each host,
+// so a huge list would cost the agent too much CPU time. planWithinLimits refuses such an Ingress.
 func boundedTLS(ing *networkingv1.Ingress) []networkingv1.IngressTLS {
 	if len(ing.Spec.TLS) > maxTLSEntries {
 		return nil
@@ -96,7 +97,9 @@ func (s *settings) comparisonSteps(in Input, plans []hostPlan) (steps int64) {
 	return steps
 }
 
-// routeBytes estimates the encoded size of the virtual hosts for an Ingress.
+// routeBytes estimates the encoded size of the Route for an Ingress, without building it. A Route repeats the
+// annotations for each host and path, so callers use the estimate to refuse a small Ingress that would expand
+// beyond routespec.MaxRulesBytes.
 func (t *translation) routeBytes(in Input) int64 {
 	s := &t.settings
 	common := ruleBytes + jsonsize.Estimate(s.rule, routespec.MaxRulesBytes) + len(s.rewrite)
@@ -171,7 +174,9 @@ func (t *translation) routeBytes(in Input) int64 {
 	return total
 }
 
-// inheritedHeaderBytes returns the most that the server snippets of neighbors add to a rule.
+// inheritedHeaderBytes returns the most bytes that one rule gains by inheriting header changes from the server
+// snippets of other Ingresses on its host. routeBytes counts that for every rule when it estimates the size of
+// a Route.
 func (h Hosts) inheritedHeaderBytes() (most int) {
 	for _, host := range h {
 		bytes := 0
@@ -201,8 +206,9 @@ func (t *translation) limitNeighbors(in Input) Hosts {
 	return in.Hosts
 }
 
-// pathSources returns the names for which planHosts may return a plan. Each has the hosts of spec.rules
-// whose paths it gets, where "" stands for the paths without a host.
+// pathSources returns the hostnames for which planHosts may return a plan, each with the hosts of spec.rules
+// whose paths it gets. "" stands for the paths without a host. Unlike planHosts, it copies no paths, so it is
+// safe for estimating the size of an oversized Ingress, and for refusing its hosts.
 func pathSources(in Input) map[string][]string {
 	sources := map[string][]string{}
 	firstHost := ""
@@ -245,7 +251,9 @@ func pathSources(in Input) map[string][]string {
 	return sources
 }
 
-// rejectOversized reports an Ingress that exceeds a limit. If it restricts access, it refuses its hosts.
+// rejectOversized handles an Ingress that is too large to translate, and reports why. Usually, its Route gets
+// no hosts. If the Ingress restricts access, the Route refuses all requests for its hosts instead, so that
+// other Ingresses do not serve its paths unrestricted.
 func (t *translation) rejectOversized(in Input, why string) {
 	sources := pathSources(in)
 	maps.DeleteFunc(sources, func(name string, _ []string) bool { return in.Access.Denies(name) })

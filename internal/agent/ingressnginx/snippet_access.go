@@ -9,7 +9,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// accessDirective applies allow or deny to the paths of the Ingress. As in nginx, the first match wins.
+// accessDirective converts an nginx allow or deny directive in configuration-snippet to the client source
+// ranges of the Ingress's rules. In nginx, the first match wins, but a rule has only an allow list and a deny
+// list. It returns an error for directives that those lists cannot express.
 func (s *snippetParser) accessDirective(d directive) error {
 	switch {
 	case len(d.args) != 1:

@@ -97,7 +97,9 @@ func literalStart(re *syntax.Regexp) (start string, final bool) {
 	return strings.ToLower(text.String()), rest != nil && rest.Op == syntax.OpEndText
 }
 
-// writeLiterals writes the literals with which re starts. It returns the first other part, or nil.
+// writeLiterals writes the fixed text with which every match of re starts, such as "/api/" for ^/api/.*. It
+// returns the first part of re that is not fixed, or nil. The translation compares such starts to decide
+// whether a snippet's condition and an Ingress path can overlap.
 func writeLiterals(text *strings.Builder, re *syntax.Regexp) *syntax.Regexp {
 	switch re.Op {
 	case syntax.OpBeginText, syntax.OpEmptyMatch:
@@ -160,7 +162,8 @@ func (s *snippetParser) ifBlock(d directive, wholeHost bool) error {
 	return s.addAnswer(a, pattern)
 }
 
-// splitCondition returns empty strings unless args compare a variable with a value.
+// splitCondition parses the arguments of an nginx if directive, such as ($host = example.com). It returns empty
+// strings unless they compare a variable with a value.
 func splitCondition(args []string) (variable, operator, value string) {
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "(" })
 	if len(args) == 3 && strings.HasSuffix(args[2], ")") {
@@ -312,8 +315,9 @@ func (s *settings) pathAnswerRules(host string, hasRoot bool, e entry, path *v1a
 	return rules, false
 }
 
-// reportUnusedDenials reports the denials that match no host or path, which may be a mistake. One for all other
-// hosts is a common precaution.
+// reportUnusedDenials warns about the denials in snippets that match no host or path of the Ingress, because
+// its owner may believe that they protect something. It ignores a denial of all other hosts, which is a common
+// precaution. It must run after all rules are built.
 func (s *settings) reportUnusedDenials() {
 	var unused []string
 	for _, a := range s.answers {
@@ -363,7 +367,9 @@ func (s *settings) answersCoverRoot(paths []entry) bool {
 	return len(s.answers) > 0 && slices.ContainsFunc(paths, func(e entry) bool { return s.entryStart(e) == "" })
 }
 
-// entryStart returns the text with which the paths of e start, in lower case and without a final slash.
+// entryStart returns the fixed text with which all requests for the Ingress path e start, in lower case and
+// without a final slash, or "" if there is none. narrowAnswer compares it with a snippet's path condition, to
+// decide whether the two can overlap.
 func (s *settings) entryStart(e entry) string {
 	switch {
 	case e.isDefaultBackend():

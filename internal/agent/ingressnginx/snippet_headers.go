@@ -104,8 +104,9 @@ func (s *snippetParser) setRequestHeader(name, value string) error {
 	return s.replaceHeader(&s.rule.RequestHeaders, name, value)
 }
 
-// withAuthHeaders replaces the variables of auth_request_set in text with request headers, which it copies from
-// the authenticator's response.
+// withAuthHeaders lets a snippet pass the authenticator's result, such as a user name, to the backend. For each
+// variable of auth_request_set in the header value text, it makes the rule copy that header from the
+// authenticator's response into the request, and refers to the copy instead.
 func (s *snippetParser) withAuthHeaders(text string) (string, error) {
 	var err error
 	inserted := 0
@@ -199,7 +200,9 @@ func (s *settings) replaceHeader(field **v1alpha1.HeaderChanges, name, value str
 	})
 }
 
-// addRequestHeaders sets headers in one rule, unless a snippet has already changed them. An empty value removes a header.
+// addRequestHeaders applies to one rule the request headers that an annotation implies, such as
+// X-Forwarded-Prefix. A header that a snippet or the class already sets or removes takes precedence. An empty
+// value removes a header.
 func (s *settings) addRequestHeaders(rule *v1alpha1.RouteRule, headers ...v1alpha1.Header) {
 	var changes v1alpha1.HeaderChanges
 	for _, header := range headers {

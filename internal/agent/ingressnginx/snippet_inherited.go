@@ -29,7 +29,9 @@ func (h serverHeaders) encodedSize() int {
 	return jsonsize.Estimate(rule, routespec.MaxRulesBytes)
 }
 
-// inheritableHeaders returns the header changes in the server snippet of neighbor that apply to main.
+// inheritableHeaders returns the header changes that main inherits from the server snippet of neighbor, another
+// Ingress with the same host. In ingress-nginx, a server snippet applies to all paths of its host. A neighbor
+// in another namespace can remove request headers, but cannot set them.
 func inheritableHeaders(neighbor, main *networkingv1.Ingress) serverHeaders {
 	const name = "server-snippet"
 	text := annotationValue(neighbor, name)
@@ -54,7 +56,9 @@ func inheritableHeaders(neighbor, main *networkingv1.Ingress) serverHeaders {
 	return headers
 }
 
-// inheritHeaders adds the header changes of the neighbors' server snippets to rules, which it modifies.
+// inheritHeaders adds to rules the header changes in the server snippets of the host's other Ingresses.
+// ingress-nginx applies such a snippet to the whole host, but each Ingress has its own Route, so the changes
+// must be copied. It modifies rules.
 func (t *translation) inheritHeaders(host mergedHost, rules []v1alpha1.RouteRule) {
 	for _, inherited := range host.headers {
 		for i := range rules {

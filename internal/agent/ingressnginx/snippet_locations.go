@@ -56,7 +56,9 @@ func (s *settings) addLocation(l fixedLocation) error {
 	return nil
 }
 
-// snippetExpression returns an expression for the whole values in which nginx finds pattern.
+// snippetExpression converts a regular expression in an nginx snippet to one for a Route. nginx finds pattern
+// anywhere in a path or host, but a Route's expression must match the whole value. RE2 has no lookahead, so a
+// final one, as in /\.(?!well-known), is rewritten.
 func (s *settings) snippetExpression(pattern string, ignoreCase bool) (*regex.Expression, error) {
 	if parts := finalLookahead.FindStringSubmatch(pattern); parts != nil {
 		pattern = parts[1] + notStartingWith(parts[2])
@@ -82,8 +84,9 @@ func notStartingWith(word string) string {
 	return expression + ")"
 }
 
-// locationReply returns the answer of a location. Without a directive that answers, nginx looks for a
-// local file and finds none.
+// locationReply returns the fixed response, such as a denial or a redirect, of an nginx location block in a
+// snippet. modifier is that of the location, such as "~". A block that gives no response gets status 404,
+// because nginx would look for a local file and find none.
 func (s *snippetParser) locationReply(block []directive, modifier string) (reply, error) {
 	pattern, r, err := s.blockReply(block, strings.HasPrefix(modifier, "~"))
 	switch {
@@ -155,7 +158,8 @@ func (s *snippetParser) locationBlock(d directive) error {
 	return s.addLocation(l)
 }
 
-// splitLocation returns empty strings if args are not those of a location.
+// splitLocation splits the arguments of an nginx location directive into the modifier, such as "=" or "~*", and
+// the path. It returns empty strings if the number of arguments is wrong.
 func splitLocation(args []string) (modifier, path string) {
 	if len(args) == 2 {
 		return args[0], args[1]

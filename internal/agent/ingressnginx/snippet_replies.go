@@ -86,7 +86,8 @@ func (r reply) redirectIn(rule *v1alpha1.RouteRule) {
 	rule.RewritePath = r.target.path
 }
 
-// check returns an error if the hub would refuse a rule with path and r.
+// check returns an error if the hub would refuse a rule that gives the fixed response or redirect r for path.
+// The parser calls it early, so that the error can name the annotation or directive at fault.
 func (r reply) check(path v1alpha1.PathMatch) error {
 	if max(len(path.Value), len(r.target.path)) > maxPath {
 		return errors.New("has a path that is too long; use at most 1,000 characters")
@@ -115,9 +116,10 @@ func (s *settings) serverReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.R
 	return rule
 }
 
-// pathReplyRule returns a rule in which the proxies send r instead of forwarding requests for a path of the Ingress.
-// Most such responses skip the Ingress's restrictions, as in nginx. Redirects keep them, and so does content in a
-// class with locks. RedirectToHTTPS is set if a host that redirects to HTTPS must do so first.
+// pathReplyRule returns a rule in which the proxies send the fixed response r instead of forwarding requests
+// for a path of the Ingress. Most such responses skip the Ingress's restrictions, as in nginx. Redirects keep
+// them, and so does content if the IngressClass enforces ("locks") an authenticator or an allow list.
+// RedirectToHTTPS is set if a host that redirects to HTTPS must do so first.
 func (s *settings) pathReplyRule(r reply, path *v1alpha1.PathMatch) v1alpha1.RouteRule {
 	// nginx answers before it checks access. Health checks and CORS preflights rely on that.
 	rule := v1alpha1.RouteRule{CORS: s.rule.CORS}
@@ -147,7 +149,8 @@ func (r reply) redirects() bool {
 	return r.response.StatusCode >= http.StatusMultipleChoices && !r.denies()
 }
 
-// answerIn makes rule answer with r. inherited holds the header changes around the directive, and may be nil.
+// answerIn makes rule send the fixed response or redirect r instead of forwarding requests. inherited holds the
+// response header changes outside the directive's block, which apply unless r has its own. It may be nil.
 func (r reply) answerIn(rule *v1alpha1.RouteRule, inherited *v1alpha1.HeaderChanges) {
 	rule.Response = &r.response
 	rule.ResponseHeaders = cmp.Or(r.headers, inherited)
@@ -159,7 +162,8 @@ func (r reply) answerIn(rule *v1alpha1.RouteRule, inherited *v1alpha1.HeaderChan
 	}
 }
 
-// withContentType returns a copy of headers that sets one Content-Type: their own, or else fallback.
+// withContentType returns a copy of headers that sets one Content-Type: their own, or else fallback. It serves
+// for a fixed response with a body, to which a snippet can add a Content-Type in several ways.
 func withContentType(headers *v1alpha1.HeaderChanges, fallback string) *v1alpha1.HeaderChanges {
 	const name = "Content-Type"
 	changes := ptr.Deref(headers, v1alpha1.HeaderChanges{})
@@ -284,7 +288,9 @@ func bodyReply(status int, body string) (reply, error) {
 	return r, nil
 }
 
-// rewriteReply converts a rewrite that redirects. pattern is the expression for its paths, or "" for all.
+// rewriteReply converts the arguments of an nginx rewrite directive to a redirect. pattern is the expression
+// for the paths that it redirects, or "" for all. A rewrite that only changes the path for the backend is an
+// error.
 func rewriteReply(args []string) (pattern string, _ reply, _ error) {
 	if len(args) != 2 && len(args) != 3 {
 		return "", reply{}, errDirectiveArguments
@@ -339,7 +345,9 @@ func withWholePath(pattern, target string, dropsQuery bool) string {
 	return strings.ReplaceAll(target, wholePath, "${uri}")
 }
 
-// queryKeepingReply redirects to target. It keeps the query of the request unless target needs a template.
+// queryKeepingReply returns a redirect to target, the URL in an nginx rewrite or return, or in rewrite-target.
+// A plain URL, which can refer to groups such as $1, keeps the query of the request. Any other target becomes a
+// template, which has only the query that it names.
 func queryKeepingReply(status int, target string) (reply, error) {
 	parts := plainTarget.FindStringSubmatch(target)
 	if parts == nil || target == "" {

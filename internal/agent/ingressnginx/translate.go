@@ -118,7 +118,8 @@ func (in Input) parseSettings() settings {
 	return canarySettings(in.Main, in.Canary, in.Class)
 }
 
-// reportPathsWithoutMain reports the paths of a canary that its main Ingress lacks.
+// reportPathsWithoutMain warns about the paths of a canary Ingress that its main Ingress lacks. A canary only
+// takes a share of the main Ingress's requests, so those paths are not served.
 func (t *translation) reportPathsWithoutMain(in Input) {
 	mainPaths := backendsByPath(entries(in.Main))
 	for _, e := range entries(in.Canary) {
@@ -317,7 +318,9 @@ func (t *translation) canaryRules(in Input, mainRule v1alpha1.RouteRule, mainEnt
 	return rules
 }
 
-// useBackend adds backend to t.services and returns its name, or "" if requests must get status 503.
+// useBackend returns the name by which a rule refers to an Ingress backend, and records its Service port in
+// t.services for the controller to resolve. It returns "" if requests must get status 503: the Ingress is
+// rejected, the backend is not a Service, or the Route has too many backends.
 func (t *translation) useBackend(backend networkingv1.IngressBackend) string {
 	if t.rejected {
 		return ""
@@ -344,8 +347,9 @@ func backendName(ref *networkingv1.IngressServiceBackend) string {
 	return ref.Name + ":" + strconv.Itoa(int(ref.Port.Number))
 }
 
-// KeepBackends returns a copy of hosts that refers only to the given backends. The rules of other
-// backends stay, and answer with status 503.
+// KeepBackends returns a copy of hosts that refers only to backends, which are those that the controller could
+// resolve. A rule whose backend or authenticator is missing stays and answers with status 503, so that a less
+// specific rule does not get its requests.
 func KeepBackends(hosts []v1alpha1.VirtualHost, backends []v1alpha1.RouteBackend) []v1alpha1.VirtualHost {
 	known := sets.New[string]()
 	for _, backend := range backends {

@@ -40,7 +40,8 @@ func Destinations(rule *v1alpha1.RouteRule) (names []string) {
 	return names
 }
 
-// ReferencedBackends returns the names of all backends that hosts refer to.
+// ReferencedBackends returns the names of all backends that hosts refer to. Callers use it to drop the backends
+// that a Route no longer needs after its rules have changed.
 func ReferencedBackends(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 	names := sets.New[string]()
 	for _, host := range hosts {

@@ -36,8 +36,9 @@ func Recipients(rule *v1alpha1.RouteRule) []string {
 	return names
 }
 
-// ChallengeSolvers returns the names of the backends that hosts use only for HTTP-01 challenges, at least once without
-// a login. Their answers are public, and cert-manager gives them a Service of type NodePort, so that node port bypasses nothing.
+// ChallengeSolvers returns the names of the backends that hosts use only for ACME HTTP-01 challenges, at least
+// once without a login. Callers exempt them from the rule that a restricted backend should have no node port:
+// cert-manager gives them a Service of type NodePort, and their answers are public anyway.
 func ChallengeSolvers(hosts []v1alpha1.VirtualHost) sets.Set[string] {
 	solvers, others := sets.New[string](), sets.New[string]()
 	for _, host := range hosts {

@@ -7,7 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// CertificateFields returns the fields of spec that name a RouteCertificate.
+// CertificateFields returns pointers to the fields of spec that name a RouteCertificate, so that a caller can
+// list those references, or redirect them to another copy of the same Secret.
 func CertificateFields(spec *v1alpha1.RouteSpec) (fields []*string) {
 	for _, listener := range spec.Listeners {
 		for i := range listener.Certificates {

@@ -21,8 +21,10 @@ type Edit struct {
 	Fallback *v1alpha1.RouteSpec
 }
 
-// Compare evaluates the change from route, which is nil if it does not exist, to desired. It assumes that
-// the backends of the desired rules exist. The virtual hosts of the fallback are shallow copies.
+// Compare reports whether the change from route to desired tightens access, in which case the write must not
+// wait for backends. It also returns the fallback to write if the hub rejects desired. route is nil if it does
+// not exist. Compare assumes that the backends of the desired rules exist. The virtual hosts of the fallback
+// are shallow copies.
 func Compare(route *v1alpha1.Route, desired *v1alpha1.RouteSpec) Edit {
 	if route == nil {
 		empty := &v1alpha1.RouteSpec{ClassName: desired.ClassName, LoadBalancer: desired.LoadBalancer}
@@ -304,7 +306,8 @@ func (c *comparison) outcomeOf(key hostKey, m match) ruleOutcome {
 	}
 }
 
-// narrows reports whether next may keep a client from a backend that it reaches through old.
+// narrows reports whether next may keep a client from a backend that it reaches through old. If so, the edit
+// tightens access, and the fallback for a rejected edit must not keep old.
 func (c *comparison) narrows(old, next *v1alpha1.RouteRule) bool {
 	pair := [2]*v1alpha1.RouteRule{old, next}
 	narrows, known := c.narrowed[pair]
@@ -325,8 +328,9 @@ func (c *comparison) verifiesAuthenticatorDifferently(rule *v1alpha1.RouteRule) 
 	return next.TLS != nil && !equality.Semantic.DeepEqual(old.TLS, next.TLS)
 }
 
-// keepClientAuth closes the hosts if they may accept clients whose certificates the desired spec refuses.
-// Client certificates also protect the rules of other Routes, so it is not enough to close a rule.
+// keepClientAuth copies the current verification of client certificates to out, the fallback for a rejected
+// edit. If the edit may refuse certificates that are accepted now, it closes all hosts instead. Client
+// certificates also protect the rules of other Routes on a host, so it is not enough to close one rule.
 func (c *comparison) keepClientAuth(out *v1alpha1.RouteSpec) {
 	if !c.verifiesClientsDifferently() {
 		out.ClientAuth = c.current.ClientAuth
@@ -372,7 +376,8 @@ func (c *comparison) addRefusals(out *v1alpha1.RouteSpec) {
 	}
 }
 
-// refusals returns the virtual hosts for c.refused, in a stable order.
+// refusals returns virtual hosts that refuse all requests for the hostnames to which the edit adds a restricted
+// rule. They stand in for those rules in the fallback for a rejected edit. Their order is stable.
 func (c *comparison) refusals() (hosts []v1alpha1.VirtualHost) {
 	names := map[hostScope]sets.Set[string]{}
 	for key := range c.refused {

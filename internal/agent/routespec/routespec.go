@@ -33,7 +33,8 @@ func Hostnames(host v1alpha1.VirtualHost) []string {
 	return host.Hostnames
 }
 
-// RepeatHost returns as few copies of template as possible that together have the given hostnames.
+// RepeatHost returns as few copies of template as possible that together have the given hostnames. A virtual
+// host can list only MaxHostnames, and "", which stands for all unlisted hosts, needs a copy of its own.
 func RepeatHost(template v1alpha1.VirtualHost, names sets.Set[string]) (hosts []v1alpha1.VirtualHost) {
 	if names.Has("") {
 		template.Hostnames = nil
@@ -77,8 +78,9 @@ func RefusedHosts(hosts []v1alpha1.VirtualHost) []string {
 	return sets.List(names)
 }
 
-// Closed returns a rule that answers the requests of rule with status 503. It keeps the settings that apply
-// to the whole host.
+// Closed returns a rule that answers the requests of rule with status 503. It replaces a rule that cannot be
+// served safely, because omitting that would let a less specific one serve its requests. It keeps the settings
+// that apply to the whole host.
 func Closed(rule *v1alpha1.RouteRule) v1alpha1.RouteRule {
 	return v1alpha1.RouteRule{
 		Path:        rule.Path,

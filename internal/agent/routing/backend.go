@@ -195,8 +195,9 @@ func (r *Resolver) useCompanion(
 	return companion
 }
 
-// verifyCompanion makes the backend unusable if someone has given its companion Service an endpoint that
-// is not allowed. The node port would forward to it.
+// verifyCompanion checks the EndpointSlices that others have added to a companion, the NodePort Service that
+// the agent creates for a backend. If one has an endpoint that the namespace may not use, it makes the backend
+// unusable, because kube-proxy would forward to that endpoint.
 func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, request Request) error {
 	companion := companionFor(request.Service, request.Port, request.Suffix)
 	endpoints, err := r.endpointSlices(ctx, companion)
@@ -221,7 +222,8 @@ func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, reques
 	return nil
 }
 
-// usePods points targets at the Pods behind the port, and adds their TargetGroups.
+// usePods configures a backend whose Pods the proxies reach without a node port. It points targets at the Pods
+// behind the Service port, and adds the changes to their TargetGroups, which the caller writes to the hub.
 func (r *Resolver) usePods(ctx context.Context, targets *Targets, request Request, endpoints []discoveryv1.EndpointSlice) {
 	s := *request.Service
 	s.Spec.Ports = []v1.ServicePort{request.Port}

@@ -27,8 +27,9 @@ const (
 	sliceManager = "agent.fairlead.dev"
 )
 
-// companionFor returns the NodePort Service for one port of s. Node ports are scarce, so all
-// users of the port with the same suffix share it.
+// companionFor returns the companion for one port of s: an extra NodePort Service with the same selector,
+// through which proxies reach a backend without a usable node port. Node ports are scarce, so all users of the
+// port with the same suffix share it.
 func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service {
 	families := s.Spec.IPFamilies
 	policy := v1.IPFamilyPolicySingleStack
@@ -55,8 +56,10 @@ func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service
 	}
 }
 
-// mergeCompanion returns current, which may be nil, with the settings of want and the owner. The result
-// shares no memory with the cache, because the client decodes its response into it.
+// mergeCompanion returns the next version of a companion, the NodePort Service that the agent creates for a
+// backend: current, which may be nil, with the settings of want and the owner. It keeps the node port, which
+// proxies use, and the other owners. The result shares no memory with the cache, because the client decodes its
+// response into it.
 func mergeCompanion(current, want *v1.Service, owner metav1.OwnerReference) *v1.Service {
 	next := want.DeepCopy()
 	if current != nil {
@@ -91,8 +94,8 @@ func isUnrelated(existing, want *v1.Service) bool {
 	return existing != nil && existing.Labels[LabelBackend] != want.Labels[LabelBackend]
 }
 
-// applyCompanion creates or updates a companion and returns it. After an error, it returns the
-// existing companion, or nil.
+// applyCompanion creates or updates a companion, the NodePort Service that the agent creates for a backend, and
+// returns it. After an error, it returns the existing companion, whose node port can stay in use, or nil.
 func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
 	companion, err := syncer.Get[*v1.Service](ctx, r.Tenant, client.ObjectKeyFromObject(want))
 	if err != nil {
@@ -107,8 +110,9 @@ func (r *Resolver) applyCompanion(ctx context.Context, want *v1.Service, owner m
 	return companion, err
 }
 
-// writeCompanion compares want with the API server's version, because the cached one may be stale. It
-// returns the newest version that it has seen, even after an error.
+// writeCompanion creates or patches a companion, the NodePort Service that the agent creates for a backend.
+// Several Ingresses or routes can share it, so it starts from the API server's version instead of the cached
+// one, and retries after a conflict. It returns the newest version that it has seen, even after an error.
 func (r *Resolver) writeCompanion(ctx context.Context, cached, want *v1.Service, owner metav1.OwnerReference) (*v1.Service, error) {
 	key := client.ObjectKeyFromObject(want)
 	unlock := r.lockCompanion(key)
@@ -165,7 +169,9 @@ func (r *Resolver) Release(ctx context.Context, key syncer.Key, ownerKind, owner
 	return r.writeRelease(ctx, current, next, len(next.OwnerReferences))
 }
 
-// writeRelease changes current to next, or deletes it if it has no remaining owners or users.
+// writeRelease stores next, which is the companion NodePort Service current without one of its owners or users.
+// If none remains, it deletes the Service instead, which frees the node port. Both writes fail if the Service
+// has changed meanwhile, for example because it gained an owner.
 func (r *Resolver) writeRelease(ctx context.Context, current, next *v1.Service, remaining int) error {
 	var err error
 	if remaining == 0 {

@@ -106,7 +106,9 @@ func (c *hostCache) lookup(ctx context.Context, namespace, host string) Answer {
 
 func (e *hostEntry) isStale() bool { return time.Since(e.resolvedAt) >= HostRefresh }
 
-// refresh starts a lookup if one is due. done is nil if none is running. The caller may wait up to maxWait.
+// refresh starts a background DNS lookup if the cached answer for host is stale, unless namespace already has
+// maxLookups running. done is nil if none is running for host. The caller may wait up to maxWait, which all
+// reconciles share, so that one user's unresponsive DNS server cannot stall the agent.
 func (c *hostCache) refresh(ctx context.Context, namespace, host string) (_ *hostEntry, done <-chan struct{}, maxWait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,9 +14,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ServicesOfSlice returns the names of the Services whose users depend on a slice: its own Service and,
-// if that is a companion, the original. The slice's LabelBackend counts only if its Service is gone,
-// because the author of a slice chooses its labels.
+// ServicesOfSlice returns the names of the Services whose Ingresses and routes must be reconciled when slice
+// changes: its own Service and, if the agent created that as a NodePort companion for another Service, that
+// one. The slice's LabelBackend counts only if its Service is gone, because the author of a slice chooses its
+// labels.
 func ServicesOfSlice(ctx context.Context, tenant client.Reader, slice *discoveryv1.EndpointSlice) []string {
 	key := client.ObjectKey{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
 	original := slice.Labels[LabelBackend]
@@ -31,7 +32,9 @@ func ServicesOfSlice(ctx context.Context, tenant client.Reader, slice *discovery
 	return []string{key.Name, original}
 }
 
-// copySlices gives a companion without a selector the endpoints of the original Service.
+// copySlices maintains the EndpointSlices of a companion, the NodePort Service that the agent creates for a
+// backend. If the original Service has no selector, Kubernetes writes none for the companion, so its node port
+// would lead nowhere without copies of originals.
 func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, originals []discoveryv1.EndpointSlice) error {
 	existing, err := r.endpointSlices(ctx, companion)
 	if err != nil {
@@ -57,7 +60,8 @@ func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, origin
 	return errors.Join(errs...)
 }
 
-// desiredSlices returns a copy of each original that has the companion's port. A companion with a
+// desiredSlices returns the EndpointSlices for a companion, the NodePort Service that the agent creates for a
+// backend: a copy of each slice of the original Service that has the companion's port. A companion with a
 // selector needs none, because Kubernetes writes its EndpointSlices.
 func desiredSlices(companion *v1.Service, originals []discoveryv1.EndpointSlice) (copies []*discoveryv1.EndpointSlice) {
 	if len(companion.Spec.Selector) > 0 {

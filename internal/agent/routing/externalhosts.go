@@ -128,7 +128,9 @@ func (r *Resolver) ResolveExternalName(ctx context.Context, request Request) (Ta
 	return targets, err
 }
 
-// usableAddresses returns the first addresses of one IP family. It prefers IPv4, except in an IPv6-only cluster.
+// usableAddresses chooses which addresses from a DNS answer become the targets of a backend. A backend has one
+// IP family, so it returns up to maxHostAddresses of one family. It prefers IPv4, except in an IPv6-only
+// cluster.
 func (r *Resolver) usableAddresses(ctx context.Context, addresses []netip.Addr) ([]netip.Addr, error) {
 	useIPv4 := slices.ContainsFunc(addresses, netip.Addr.Is4)
 	if useIPv4 && slices.ContainsFunc(addresses, netip.Addr.Is6) && r.Pods != nil {
@@ -219,7 +221,9 @@ func (r *Resolver) checkAddresses(ctx context.Context, request HostRequest, addr
 	return nil, nil
 }
 
-// addressesOf returns the IP addresses of a Pod, Node or Service, or of the TargetGroup for a host.
+// addressesOf is the index function for ipIndex. It returns the IP addresses of a Pod, Node or Service, so that
+// the agent can tell whether a backend's DNS name points into the cluster. For the TargetGroup of such a name,
+// it returns the resolved addresses, which are checked again when a Pod gets one.
 func addressesOf(object client.Object) (keys []string) {
 	var texts []string
 	switch o := object.(type) {
@@ -259,8 +263,9 @@ func HostIndexes() []syncer.Watch {
 	}
 }
 
-// WatchHostAddresses enqueues the keys that affected returns for each TargetGroup of a host whose address
-// a Pod has gained. Otherwise, a name could point to unused addresses, and wait for a Pod to get one.
+// WatchHostAddresses rechecks the backends that are named by DNS when a Pod gets one of their addresses. It
+// enqueues the keys that affected returns for their TargetGroups. Otherwise, a namespace could point a name at
+// an unused address, and reach the Pod of another namespace that gets it later.
 func WatchHostAddresses(env *syncer.Env, affected func(*v1alpha1.TargetGroup) []syncer.Key) syncer.Watch {
 	return syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[*v1.Pod]) (keys []syncer.Key) {
 		if e.Type == syncer.Listed || (e.Old != nil && slices.Equal(e.Old.Status.PodIPs, e.Object.Status.PodIPs)) {

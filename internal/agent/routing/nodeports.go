@@ -45,7 +45,8 @@ type NodePortGate struct {
 	InUse func(port int32) bool
 }
 
-// Apply removes the targets of backend until port, which may be nil, has opened for the first time. It returns
+// Apply keeps proxies from sending requests to a new node port before kube-proxy has opened it. It removes the
+// targets of backend meanwhile, so that the rest of the Route can take effect. port may be nil. The result is
 // when to check again. That is 0 if the backend keeps its targets, or waits for a ready Pod.
 func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePort) time.Duration {
 	if port == nil || UsesNodePort(g.Current, backend.Port) {
@@ -62,8 +63,10 @@ func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePor
 	return wait
 }
 
-// RefuseNodePort returns why a port of s cannot be the backend of a restricted route, or nil. targetType applies
-// unless s has an annotation. Call it before Resolve, which would open a node port.
+// RefuseNodePort enforces the Tenant's spec.nodePortBypass for a backend behind an access restriction, which
+// clients could avoid by connecting to a node port. It returns problems if that is forbidden and the port of s
+// has or needs a node port, and otherwise nil. targetType applies unless s has an annotation. Call it before
+// Resolve, which would open a node port.
 func RefuseNodePort(tenant *v1alpha1.Tenant, s *v1.Service, port v1.ServicePort, targetType v1alpha1.TargetType) []diagnostic.Problem {
 	if tenant.Spec.NodePortBypass != v1alpha1.NodePortBypassRefuse || s.Spec.Type == v1.ServiceTypeExternalName {
 		return nil

@@ -48,8 +48,9 @@ func TrimSecret(object any) (any, error) {
 	return secret, nil
 }
 
-// PasswordFile returns the users of secret, which may be nil. The error completes a sentence about the
-// Secret, and contains none of its data.
+// PasswordFile returns the htpasswd lines that the agent copies to the hub for basic authentication. They come
+// from the key auth of secret or, if isMap is true, from one key per user. secret may be nil. The error
+// completes a sentence about the Secret, and contains none of its data.
 func PasswordFile(secret *v1.Secret, isMap bool) (string, error) {
 	if secret == nil {
 		return "", errors.New("does not exist; create it")

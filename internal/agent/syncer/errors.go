@@ -50,8 +50,9 @@ func (e nameConflictError) Error() string {
 
 func isNameConflict(err error) bool { return errors.As(err, new(nameConflictError)) }
 
-// IgnorePermanent returns nil if every error in err is permanent, meaning that a retry cannot fix
-// it. Otherwise it returns err.
+// IgnorePermanent returns nil if every error in err is permanent, meaning that a retry cannot fix it. Otherwise
+// it returns err. A resync after a hub restore uses it, so that an object that the hub always rejects does not
+// keep the resync from finishing.
 func IgnorePermanent(err error) error {
 	if all, ok := err.(interface{ Unwrap() []error }); ok {
 		if !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return IgnorePermanent(err) != nil }) {

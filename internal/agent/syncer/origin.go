@@ -161,7 +161,8 @@ func SelectsNodes(obj client.Object) bool {
 	})
 }
 
-// selectorsOf returns the fields with which obj selects TargetGroups. obj may be nil.
+// selectorsOf returns pointers to the selectors with which a LoadBalancer or Route chooses its TargetGroups, so
+// that callers can check them, or disable one that selects another origin's Pods. obj may be nil.
 func selectorsOf(obj client.Object) (selectors []*map[string]string) {
 	if !exists(obj) {
 		return nil

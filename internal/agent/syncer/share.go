@@ -184,7 +184,8 @@ func (u *quotaUsage) holdingOf(obj client.Object) *holding {
 	return h
 }
 
-// set replaces the holding of an object. h may be nil.
+// set records how much of the Tenant's quotas one hub object uses, in place of its previous amounts. The sums
+// for each namespace keep one of them from using up a quota. h may be nil. The caller must hold u.mu.
 func (u *quotaUsage) set(id objectID, h *holding) {
 	u.remove(id)
 	if h == nil {

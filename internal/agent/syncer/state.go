@@ -27,8 +27,9 @@ func (e *Expectations[K, V]) Expect(key K, value V, version string) {
 	e.writes.Store(key, &expectation[V]{value, version, time.Now()})
 }
 
-// Pending reports whether the last write for key has yet to reach the cache. If so, it returns the
-// written value and how much longer to wait. cached is the cached object, or nil.
+// Pending reports whether the last write for key has yet to reach the cache. If so, it returns the written
+// value and how much longer to wait. cached is the cached object, or nil. Callers use it to avoid acting on a
+// stale object, for example by repeating the write. It gives up after CacheTimeout.
 func (e *Expectations[K, V]) Pending(key K, cached client.Object) (value V, wait time.Duration, ok bool) {
 	stored, ok := e.writes.Load(key)
 	if !ok {
@@ -81,7 +82,8 @@ type Deletions[K comparable] struct {
 	pruned time.Time
 }
 
-// Add records the deletion of k. At most once per deletionTTL, it also drops the expired records.
+// Add records that the agent saw k being deleted, which tells it apart from an object that is merely missing,
+// for example after a restore from a backup. At most once per deletionTTL, it also drops the expired records.
 func (o *Deletions[K]) Add(k K) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

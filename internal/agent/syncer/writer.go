@@ -197,8 +197,9 @@ func (a *applyCall) writeDependencies(ctx context.Context) error {
 	return nil
 }
 
-// writePrimary writes c, which is Primary or Fallback. If c is rejected or its name is taken, it writes Closed.
-// It returns the error of the last write that failed.
+// writePrimary writes the main hub object c, which is Objects.Primary or Objects.Fallback. If c is rejected or
+// its name is taken, it writes Objects.Closed, so that the previous version does not stay open to clients that
+// c excludes. It returns the error of the last write that failed.
 func (a *applyCall) writePrimary(ctx context.Context, c Change) error {
 	_, inSync, err := a.write(ctx, c)
 	a.result.InSync = inSync
@@ -314,9 +315,10 @@ func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, 
 	return u, w.hub().Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
 }
 
-// createOrPatch writes a Locked change. Unlike serverSideApply, it fails if the object was created or
-// modified since c.Current was read. It keeps the labels and annotations of other clients, except for
-// ownedAnnotations and retain-until.
+// createOrPatch writes a change with optimistic locking (Change.Locked), for example so that a former leader
+// cannot undo a Machine's drain. Unlike serverSideApply, it fails if the object was created or modified since
+// c.Current was read. It keeps the labels and annotations of other clients, except for ownedAnnotations and
+// retain-until.
 func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, error) {
 	desired := clone(c.Desired)
 	if !exists(c.Current) {
@@ -382,8 +384,9 @@ func (w *Writer) record(verb string, id objectID, err error) error {
 	return nil
 }
 
-// Matches reports whether obj has the desired spec and metadata, ignoring the retain-until
-// annotation.
+// Matches reports whether the hub object obj, which may be nil, has the desired spec and metadata, so that it
+// needs no write. It tolerates further labels, annotations and finalizers, except for the annotations that only
+// the agent may set. It ignores the retain-until annotation, which is the deadline for a delayed deletion.
 func Matches(obj, desired client.Object) bool {
 	includes := func(have, want map[string]string) bool {
 		for k, v := range want {

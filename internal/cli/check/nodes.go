@@ -117,7 +117,8 @@ func unreachableFix(f *Facts, namespace string) string {
 		"and that NetworkPolicies and firewalls allow their ports and health checks."
 }
 
-// explainCommand returns the command that shows the health checks of an existing target.
+// explainCommand returns the command that shows the health checks of an existing target. The report suggests it
+// as the next step for an unhealthy target.
 func explainCommand(f *Facts, namespace, target string) string {
 	g, _ := inspect.FindTarget(f.Objects, namespace, target)
 	if inspect.IsAgentNodeGroup(g) {

@@ -20,8 +20,9 @@ type requirement struct {
 	attributes  []authorizationv1.ResourceAttributes
 }
 
-// requirementsFromBindings derives each identity's required permissions from the role bindings in
-// objects.
+// requirementsFromBindings derives from Fairlead's embedded RBAC manifests, objects, the permissions that each
+// ServiceAccount or group needs. "fairlead check" then asks the cluster whether it really grants them. area is
+// the section of the report.
 func requirementsFromBindings(area string, objects []*unstructured.Unstructured) []requirement {
 	byIdentity := map[string]*requirement{}
 	var order []string

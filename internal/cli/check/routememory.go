@@ -44,6 +44,7 @@ func (r *Report) checkRouteMemory(f *Facts) {
 }
 
 // namespacesWithRoutes returns the hub namespaces that have Routes, by the pool of proxies that serves them.
+// checkRouteMemory adds up their quotas, to see whether they can together overload that pool's Envoy.
 func namespacesWithRoutes(f *Facts) map[string]sets.Set[string] {
 	byPool := map[string]sets.Set[string]{}
 	for _, route := range f.Routes {

@@ -50,7 +50,8 @@ var optInBindings = []struct{ name, effect string }{
 	{"fairlead-service-backend", "write Services and EndpointSlices"},
 }
 
-// collectOptIns reads the opt-ins from the hub's workloads and RBAC. It skips what the user cannot read.
+// collectOptIns finds the flags and role bindings in the hub that lift one of Fairlead's default security
+// restrictions, so that "fairlead check" can warn about them. It skips what the user cannot read.
 func collectOptIns(ctx context.Context, hub client.Reader) (all []OptIn, err error) {
 	read := func(namespace, name string, into client.Object) bool {
 		getErr := hub.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, into)
@@ -170,7 +171,8 @@ func (r *Report) warnLoosened(object, message, fix string) {
 	r.add(Result{Area: areaSecurity, Object: object, State: output.Warning, Message: message, Fix: fix})
 }
 
-// checkTargetRanges reports ranges that are very broad, or that another Tenant has too.
+// checkTargetRanges warns if a Tenant's spec.targetCIDRs are very broad or equal to another Tenant's, because
+// it could then send traffic to hosts outside its own cluster. owners lists the Tenants that have each range.
 func (r *Report) checkTargetRanges(t *v1alpha1.Tenant, owners map[netip.Prefix][]*v1alpha1.Tenant) {
 	var broad, common []string
 	for _, p := range tenancy.TargetRanges(t) {

@@ -110,8 +110,9 @@ func (r *recorder) stream(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), err, errClosed)
 }
 
-// finish records that the traffic stream has ended, so that the next page request can start a new one. Unless the
-// stream was merely idle, pages show the cause and the restart waits for retryPause.
+// finish records that the traffic stream has ended, so that the next page request can start a new one. Unless
+// it ended because the dashboard had no viewers (errIdle), pages show the cause and the restart waits for
+// retryPause.
 func (r *recorder) finish(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

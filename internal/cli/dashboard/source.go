@@ -34,8 +34,9 @@ type source struct {
 	done     chan struct{} // Non-nil while a read is running.
 }
 
-// get returns the last good snapshot, which is nil before the first one, and a warning if that
-// snapshot is out of date.
+// get returns the hub's state for one page request. It starts a read if one is due, and waits up to maxWait for
+// it, so that all tabs share the reads and a slow hub does not block the page. The result is the last good
+// snapshot, which is nil before the first one, and a warning if that is out of date.
 func (s *source) get() (_ *snapshot, warning string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

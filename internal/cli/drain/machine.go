@@ -149,7 +149,8 @@ func withRelatedTargets(o *inspect.Objects, refs []targetRef) []targetRef {
 	return out
 }
 
-// describePaused returns a message for each target whose Machine is paused or in a clusterctl move.
+// describePaused returns a message for each target whose Machine is paused or in a clusterctl move. The manager
+// does not drain such Machines, so RejectIfUnsafe rejects the plan.
 func describePaused(o *inspect.Objects, refs []targetRef) []string {
 	var out []string
 	for _, p := range refs {

@@ -90,7 +90,9 @@ func drainLine(o *inspect.Objects, l *clusterv1.LoadBalancer, draining map[inspe
 	return line
 }
 
-// routeDrainLine counts the targets of the backend of r that the drain affects most.
+// routeDrainLine returns the row for Route r in the plan of a drain: how many healthy targets receive new
+// connections before and after it. It counts the backend that loses the largest share, so that RejectIfUnsafe
+// notices one that would be left without targets.
 func routeDrainLine(o *inspect.Objects, r *v1alpha1.Route, draining map[inspect.TargetID]bool) LoadBalancerLine {
 	line := LoadBalancerLine{Namespace: r.Namespace, Name: r.Name, Route: inspect.DescribeRoute(r)}
 	for _, b := range r.Spec.Backends {
@@ -148,8 +150,9 @@ func healthPredicate(o *inspect.Objects, l *clusterv1.LoadBalancer) (passes func
 	return func(g *v1alpha1.TargetGroup, i int) bool { return good[inspect.IDOf(g, i)] }, unknownReason
 }
 
-// healthUnknownReason returns why the health check results for l are unavailable, or "" if a live
-// proxy has a complete report.
+// healthUnknownReason returns why the health check results for l are unavailable, or "" if a live proxy has a
+// complete report. Without those results, a drain cannot verify that a healthy target remains, and needs
+// --force.
 func healthUnknownReason(o *inspect.Objects, l *clusterv1.LoadBalancer) string {
 	_, class := o.ClassOf(l)
 	switch {

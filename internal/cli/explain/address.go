@@ -313,8 +313,9 @@ func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) out
 	return r
 }
 
-// conflictEvidence lists the ports of address a that proxy v rejected or serves for the wrong
-// LoadBalancer.
+// conflictEvidence returns the faults of proxy v for "fairlead explain address": the ports that it rejected for
+// the LoadBalancers that hold a, and any use of a that the hub has no record of. entry is the Address object
+// for a.
 func conflictEvidence(v *proxystate.Proxy, a netip.Addr, entry *v1alpha1.Address) []output.Evidence {
 	out := claimEvidence(v, a)
 	for namespace, report := range v.Reports {

@@ -357,7 +357,9 @@ func addressStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	return r
 }
 
-// allocatedAddresses returns the set of addresses that are allocated to l.
+// allocatedAddresses returns the addresses that Address objects allocate to l, including their public names.
+// The status of l is only a copy, so callers use the result to detect a lost allocation, or a request that is
+// still waiting.
 func allocatedAddresses(o *inspect.Objects, l *clusterv1.LoadBalancer) map[string]bool {
 	isHolder := func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }
 	allocated := map[string]bool{}
@@ -380,7 +382,8 @@ func allocatedAddresses(o *inspect.Objects, l *clusterv1.LoadBalancer) map[strin
 	return allocated
 }
 
-// poolEvidence reports the usage and pending releases of each AddressPool that l can use.
+// poolEvidence reports the usage and pending releases of each AddressPool that l can use. It is shown if l has
+// no address, and tells whether its pools are exhausted.
 func poolEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Evidence {
 	pools := l.Spec.AddressPools
 	if _, class := o.ClassOf(l); len(pools) == 0 && class != nil {

@@ -49,7 +49,8 @@ func machinesStages(l *clusterv1.LoadBalancer) []output.Stage {
 	return []output.Stage{r}
 }
 
-// stateOfMachine maps a target's lifecycle state to a display state.
+// stateOfMachine returns the severity with which "fairlead explain" shows a Machine or Node target. One that
+// was deliberately disabled or removed is Skipped, and one in transition is Waiting.
 func stateOfMachine(t *clusterv1.TargetStatus) output.State {
 	switch targetstate.State(t.State) {
 	case targetstate.Active:

@@ -102,8 +102,9 @@ func (m *routeModel) virtualHosts(r *v1alpha1.Route, hostname string) []lb.Virtu
 	})
 }
 
-// ports returns the HTTP ports of a LoadBalancer, or the usual ones if it was not read. The CLI does not
-// read certificates, and assumes that they are available.
+// ports returns the HTTP ports of a LoadBalancer, for which mergedHosts repeats the proxies' merging of Routes.
+// It assumes 80 and 443 if the LoadBalancer was not read. The CLI does not read certificates, and assumes that
+// they are available.
 func (m *routeModel) ports(parent types.NamespacedName) (ports []lb.HTTPPort) {
 	declared := []clusterv1.Port{{Port: 80, Mode: clusterv1.ModeHTTP}, {Port: 443, Mode: clusterv1.ModeHTTPS}}
 	if l := m.objects.LoadBalancer(parent.Namespace, parent.Name); l != nil {
@@ -121,8 +122,9 @@ func (m *routeModel) ports(parent types.NamespacedName) (ports []lb.HTTPPort) {
 	return ports
 }
 
-// mergedHosts returns the host that serves name on each port of the LoadBalancer of r, or only on the
-// port of listener if that is set. The hosts can belong to another tenant.
+// mergedHosts returns the rules that requests for the hostname name would meet, after proxies have merged all
+// Routes on the LoadBalancer of r. It returns one host for each port, or only for the port of listener if that
+// is set. The hosts can belong to another tenant.
 func (m *routeModel) mergedHosts(r *v1alpha1.Route, listener lb.ListenerID, name string) (hosts []*lb.Host) {
 	parent := m.objects.ParentOf(r)
 	ports := m.ports(parent)

@@ -132,7 +132,8 @@ func reportedIngressStage(o *inspect.Objects) output.Stage {
 	return s
 }
 
-// unresolvedFailure returns the last event about failing requests, or nil if the Ingress became ready later.
+// unresolvedFailure returns the last event about failing requests, or nil if the Ingress became ready later. An
+// Ingress has no conditions, so without access to the hub, only its events show whether it works.
 func unresolvedFailure(events []EventLine) *EventLine {
 	var failure *EventLine
 	var readyAt time.Time

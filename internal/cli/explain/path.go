@@ -161,7 +161,8 @@ func targetHops(o *inspect.Objects, l *clusterv1.LoadBalancer) (hops []Hop) {
 	return hops
 }
 
-// groupHops returns the targets of g with the health that the TargetGroup itself records.
+// groupHops returns the targets of g as boxes for the dashboard's drawing of a traffic path. It takes their
+// health from the TargetGroup itself, not from ProxyReports. health says who checks the targets.
 func groupHops(o *inspect.Objects, g *v1alpha1.TargetGroup, health translate.HealthSource) (hops []Hop) {
 	for i := range g.Spec.Targets {
 		hop := Hop{Name: g.Spec.Targets[i].Name, Detail: inspect.AddressOf(&g.Spec.Targets[i]), State: output.OK, Message: "active"}

@@ -70,7 +70,9 @@ func registeredStage(o *inspect.Objects, p *v1alpha1.Proxy) output.Stage {
 	return r
 }
 
-// appliedStage compares the proxy's applied resource versions with the hub's objects.
+// appliedStage warns if the hub has LoadBalancers, TargetGroups or Addresses that are newer than the resource
+// versions which the proxy has acknowledged. It also warns about namespaces in which the proxy cannot write its
+// ProxyReports.
 func appliedStage(o *inspect.Objects, p *v1alpha1.Proxy, v *proxystate.Proxy) output.Stage {
 	r := output.Stage{Name: "applied", State: output.OK, Message: fmt.Sprintf("the proxy serves %s and has applied changes up to these resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
 		output.Count(int(p.Status.Frontends), "port"), v.Applied[proxystate.LoadBalancers], v.Applied[proxystate.TargetGroups], v.Applied[proxystate.Addresses])}

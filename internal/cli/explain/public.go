@@ -94,7 +94,8 @@ func publicEvidence(a *v1alpha1.Address) []output.Evidence {
 	return nil
 }
 
-// publicEvidenceOf returns the publicEvidence of each address of l.
+// publicEvidenceOf describes the NAT or external load balancer in front of each address of l. The result is
+// empty if clients reach those addresses directly.
 func publicEvidenceOf(o *inspect.Objects, l *clusterv1.LoadBalancer) (out []output.Evidence) {
 	isHolder := func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }
 	seen := map[string]bool{}

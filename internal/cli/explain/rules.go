@@ -15,8 +15,8 @@ import (
 
 const stageMerged = "merged"
 
-// rulesStage lists the rules of r for hostname, or all of them if hostname is empty. It also returns the
-// backends that they use.
+// rulesStage lists the rules that proxies serve for Route r, limited to hostname unless that is empty. It also
+// returns the backends that those rules use, so that the explanation checks the targets of only those.
 func (m *routeModel) rulesStage(r *v1alpha1.Route, hostname string) (output.Stage, map[lb.PoolID]bool) {
 	s, used := m.unservedRules(r, hostname), map[lb.PoolID]bool{}
 	for _, h := range m.virtualHosts(r, hostname) {

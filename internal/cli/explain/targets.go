@@ -98,7 +98,8 @@ func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	return r
 }
 
-// anyProxyHasTarget reports whether a target that is unhealthy on some proxies is healthy on another.
+// anyProxyHasTarget reports whether a target that is unhealthy on some proxies is healthy on another. If no
+// target is healthy on all proxies, that makes the difference between a warning and an outage.
 func anyProxyHasTarget(o *inspect.Objects, l *clusterv1.LoadBalancer, targets []inspect.EvaluatedTarget) bool {
 	_, class := o.ClassOf(l)
 	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {

@@ -159,8 +159,8 @@ func EvaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []Ev
 	return out
 }
 
-// evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves
-// independently.
+// evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves independently. The
+// target counts as unhealthy if any live proxy reports a failure for it.
 func evaluateDNSTarget(proxies []*proxystate.Proxy, namespace string, a lb.UnresolvedTarget, checks []string) EvaluatedTarget {
 	j := EvaluatedTarget{ID: TargetID{namespace, a.GroupUID, a.UID}, Name: a.Target, Address: a.Name, State: output.OK, Text: "active (each proxy resolves the target's DNS name)"}
 	var details []string

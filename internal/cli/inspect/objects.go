@@ -144,7 +144,9 @@ func DescribeOrigin(object metav1.Object) string {
 	return strings.Replace(origin, "/", " ", 1) + " in " + object.GetNamespace()
 }
 
-// DescribeGroup names a group of Pods after a Service, Ingress or Gateway that uses it, and any other group by its own name.
+// DescribeGroup returns the name by which messages refer to a TargetGroup. Users do not know the generated name
+// of a group of Pods, so that is named after a Service, Ingress or Gateway that uses it. Any other group keeps
+// its own name.
 func (o *Objects) DescribeGroup(g *v1alpha1.TargetGroup) string {
 	name := "TargetGroup " + g.Namespace + "/" + g.Name
 	if g.Labels[v1alpha1.LabelPods] == "" {

@@ -28,7 +28,9 @@ func ProxyViews(o *Objects, pool string) []*proxystate.Proxy {
 	return out
 }
 
-// ProxyView returns the liveness, applied resource versions and reports of p.
+// ProxyView combines p with its Lease and ProxyReports into the proxystate.Proxy that the manager also
+// evaluates, so that commands reach the same conclusions. A command cannot watch the Lease, so it judges
+// liveness by the renewal time.
 func ProxyView(o *Objects, p *v1alpha1.Proxy) *proxystate.Proxy {
 	lease := o.Lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.LeaseAge(lease)

@@ -42,7 +42,9 @@ func TargetStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.TargetStatus {
 // IsReady reports whether t is ready. Unknown readiness counts as ready.
 func IsReady(t *v1alpha1.Target) bool { return t.Ready == nil || *t.Ready }
 
-// IsEligible reports whether target i of g receives new connections when it is healthy.
+// IsEligible reports whether target i of g receives new connections when it is healthy. It is false for a
+// target that is draining, waiting, invalid or has weight 0. The drain command counts only eligible targets as
+// replacements.
 func IsEligible(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 	if m := TargetStatus(g, i); g.IsDraining(i) || m != nil && m.State == TargetWaiting {
 		return false
@@ -54,7 +56,9 @@ func IsEligible(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 	return !out || o.IsForbidden("tenants")
 }
 
-// TargetProblem returns the problem that makes target i of g unusable, and whether there is one.
+// TargetProblem repeats the proxies' validation for target i of g, and returns why they would not use it, such
+// as an address outside the Tenant's ranges. The second result is false if the target is usable. a says which
+// targets fit the Tenant's quota.
 func TargetProblem(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
 	alone := g.DeepCopy()
 	alone.Spec.Targets = alone.Spec.Targets[i : i+1]

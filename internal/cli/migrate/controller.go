@@ -151,8 +151,9 @@ func (c *controller) watches(namespace string) bool {
 	return cmp.Or(c.flags["watch-namespace"], namespace) == namespace
 }
 
-// className returns the IngressClass name by which Ingresses usually select this ingress-nginx installation. If it
-// serves several IngressClasses, those of its own Helm release are preferred.
+// className returns the IngressClass name by which Ingresses usually select this ingress-nginx installation. If
+// it serves several IngressClasses, those of its own Helm release are preferred. The planned Fairlead class is
+// named after it.
 func (c *controller) className(o *Objects) string {
 	const releaseLabel = "app.kubernetes.io/instance"
 	release := c.workload.GetLabels()[releaseLabel]

@@ -98,7 +98,9 @@ func parseTree(data []byte, aliasBudget *int) (tree, error) {
 	return t, err
 }
 
-// expandedSize returns the size of node with its aliases resolved, up to limit.
+// expandedSize returns the size of node with its YAML aliases resolved, up to limit, without expanding them.
+// parseTree uses it to refuse a small document that would exhaust memory. anchors collects the sizes of the
+// anchored nodes seen so far.
 func expandedSize(node *yamlv3.Node, limit int, anchors map[*yamlv3.Node]int) int {
 	size := 1 + len(node.Value) + anchors[node.Alias]
 	for _, child := range node.Content {

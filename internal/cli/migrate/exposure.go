@@ -25,7 +25,9 @@ var (
 	ipv4Address        = regexp.MustCompile(`\d+(\.\d+){3}`)
 )
 
-// services returns the Services that lead to the Pods of c. The one whose address it publishes is first.
+// services returns the Services that lead to the Pods of this ingress-nginx installation, from which
+// translateExposure infers who can reach it. The Service in --publish-service comes first, and then the
+// internal ones, because the class copies the first of type LoadBalancer.
 func (c *controller) services(o *Objects) []*corev1.Service {
 	if c.workload == nil {
 		return nil
@@ -175,7 +177,9 @@ func (c *class) checkCloudAnnotations(svc *corev1.Service) {
 	}
 }
 
-// hasPrivatePool reports whether a pool of MetalLB or Cilium may have private addresses. Without names, all pools count.
+// hasPrivatePool reports whether a pool of MetalLB or Cilium may have private addresses. Without names, all
+// pools count. The class then becomes internal, if ingress-nginx's Service has no address yet that would show
+// whether it is private.
 func (o *Objects) hasPrivatePool(names []string) bool {
 	for _, pool := range o.Others {
 		isPool := pool.GetKind() == "IPAddressPool" || pool.GetKind() == "CiliumLoadBalancerIPPool"

@@ -308,7 +308,8 @@ func (r *fileReader) noteMissingNamespaces() {
 	}
 }
 
-// noteInputWithoutManifests reports standard input that has only other text, such as a renderer's error.
+// noteInputWithoutManifests records standard input as skipped if it has text but no manifest, such as the error
+// message of a failed "helm template". The check would otherwise pass without having checked anything.
 func (r *fileReader) noteInputWithoutManifests() {
 	isManifest := func(d document) bool { return d.path == stdinPath && d.kind() != "" }
 	if !r.visited.Has(stdinPath) || slices.ContainsFunc(r.documents, isManifest) {

@@ -61,7 +61,9 @@ func (r *Report) addGateways(o *Objects) {
 	}
 }
 
-// mayBecomePublic reports whether a Gateway looks internal, but would get an address of the default class.
+// mayBecomePublic reports whether a Gateway's name or class suggests that it is internal, although it requests
+// no Fairlead class, pool or address. It would get an address of the default class, which may be public, so the
+// report warns about it.
 func mayBecomePublic(g tree) bool {
 	annotations := g.stringMap("metadata.annotations")
 	maps.Copy(annotations, g.stringMap("spec.infrastructure.annotations"))

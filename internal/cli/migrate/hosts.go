@@ -247,7 +247,8 @@ func (h *hostCheck) denyHost(c *candidate, host string) {
 	h.result(c, cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
 }
 
-// previewMain translates an Ingress that is not a canary, and checks the objects that it depends on.
+// previewMain predicts the Route that the agent would create for an Ingress that is not a canary. The findings
+// name the Secrets, ConfigMaps, Services and outside hosts that it refers to, but that Fairlead could not use.
 func (h *hostCheck) previewMain(c *candidate) (ingressnginx.Preview, []Finding) {
 	preview := ingressnginx.PreviewIngress(c.ing, nil, h.neighbors[c.class], c.class.spec)
 	findings := slices.Concat(
@@ -261,7 +262,9 @@ func (h *hostCheck) previewMain(c *candidate) (ingressnginx.Preview, []Finding) 
 	return preview, findings
 }
 
-// previewCanary translates a canary, and checks that it has a main Ingress that consents.
+// previewCanary predicts the Route for a canary Ingress, which takes a share of the requests of a main Ingress
+// with the same host and path. It returns a finding if there is no main Ingress, or if that is in another
+// namespace and does not list the canary's in its sharing-namespaces annotation.
 func (h *hostCheck) previewCanary(c *candidate) (ingressnginx.Preview, []Finding) {
 	main := h.mainOf(c)
 	if main == nil {

@@ -61,6 +61,9 @@ func checkSubstituted(text string) error {
 	return nil
 }
 
+// validateSpec returns an error if spec could not be used as IngressClassParameters: it has an unsubstituted
+// variable, or the agent or the API server would reject it. The check runs it after each translated setting, so
+// that one bad setting becomes a finding and does not invalidate the whole class.
 func validateSpec(spec classSpec) error {
 	if err := checkSubstituted(fmt.Sprint(fieldsOf(spec))); err != nil {
 		return err

@@ -19,7 +19,9 @@ type Move struct {
 	Restricts bool `json:"restricts"`
 }
 
-// moves returns the Ingresses that share no host with one that must stay, in the order in which Fairlead should get them.
+// moves returns the migration order for the report: the Ingresses that can change to a Fairlead class, sorted
+// so that each follows those that it depends on. It omits the Ingresses of blocked hosts, those that share a
+// host with an omitted one, and canaries without a main Ingress.
 func (h *hostCheck) moves() []Move {
 	staying := sets.New[*candidate]()
 	authHosts := sets.New[string]()
@@ -78,7 +80,9 @@ const (
 	stageCanary
 )
 
-// stage returns when c moves. authHosts holds the hosts that Ingresses use as their authenticator.
+// stage returns the position of Ingress c in the migration order. For example, an Ingress that serves an
+// authenticator must move before those that use it. authHosts holds the hosts in the auth-url annotations of
+// other Ingresses.
 func (c *candidate) stage(authHosts sets.Set[string]) stage {
 	hosts := c.hosts.UnsortedList()
 	switch {

@@ -94,7 +94,8 @@ func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 	return o, nil
 }
 
-// readConfigMaps reads the ConfigMaps that the controllers refer to.
+// readConfigMaps reads the ConfigMaps of each ingress-nginx installation: the one with its settings, and those
+// with its headers and its TCP and UDP services. The check translates them into the replacing class.
 func (o *Objects) readConfigMaps(ctx context.Context, c client.Reader) error {
 	for _, ctrl := range runningControllers(o) {
 		if err := o.readConfigMap(ctx, c, ctrl.flags[flagConfigMap]); err != nil {

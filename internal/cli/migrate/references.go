@@ -184,8 +184,10 @@ func (h *hostCheck) authenticatorFindings(c *candidate, host string) []Finding {
 	return h.namedServiceFindings(c, host, "auth-url", Blocked)
 }
 
-// namedServiceFindings reports a host outside the cluster, or a Service that the agent could not use. place
-// says where the host is written, and unusable is the state that such a Service causes.
+// namedServiceFindings checks a host that Ingress c names in auth-url, mirror-target or an ExternalName
+// Service. Fairlead needs a grant in the Tenant for a host outside the cluster, and the owner's consent for a
+// Service in another namespace. place says where the host is written. unusable is the state of the finding if
+// the Service is missing or does not consent.
 func (h *hostCheck) namedServiceFindings(c *candidate, host, place string, unusable State) []Finding {
 	name, certain := ingressnginx.ServiceNamedBy(strings.TrimSuffix(host, "."))
 	svc := h.services[name.String()]

@@ -173,7 +173,8 @@ func (c *class) changedKeys(u unsupported) []string {
 	return keys
 }
 
-// checkAnnotationPolicy reports the annotations that the controller refuses, but Fairlead would apply.
+// checkAnnotationPolicy reports the annotations that ingress-nginx's ConfigMap forbids, for example by risk
+// level or with a word blocklist. Fairlead has no such policy, so they would take effect after the migration.
 func (c *class) checkAnnotationPolicy(o *Objects) {
 	const remedy = ", but Fairlead applies them; remove those that should have no effect"
 	risk := strings.ToLower(c.controller.value("annotations-risk-level"))

@@ -29,7 +29,8 @@ func unrenderedDirectory(dir string) (skipReason, bool) {
 	return skipReason{}, false
 }
 
-// unrenderedFile reports whether the file at path defines a kustomization or a Helm chart.
+// unrenderedFile reports whether the file at path defines a kustomization or a Helm chart. The caller skips
+// such input, because patches and values can still change its manifests.
 func unrenderedFile(path string) (skipReason, bool) {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() > maxFoundBytes {
@@ -49,7 +50,9 @@ func unrenderedFile(path string) (skipReason, bool) {
 	return skipReason{}, false
 }
 
-// unrenderedObject reports whether d describes manifests that another tool generates.
+// unrenderedObject reports whether d describes manifests that another tool generates, such as a Flux
+// HelmRelease. The check cannot see those manifests, so the result is the reason under which the report lists d
+// as skipped.
 func unrenderedObject(d document) (skipReason, bool) {
 	group, _, _ := strings.Cut(d.text("apiVersion"), "/")
 	switch group + " " + d.kind() {
@@ -65,7 +68,9 @@ func unrenderedObject(d document) (skipReason, bool) {
 	return skipReason{}, false
 }
 
-// looksLikeValues reports whether d may hold the Helm values of ingress-nginx, or of a chart with an Ingress or a route.
+// looksLikeValues reports whether d may hold the Helm values of ingress-nginx, or of a chart with an Ingress or
+// a route. The report lists such a document as skipped, because the chart must be rendered before it can be
+// checked.
 func looksLikeValues(d document) bool {
 	if d.fields() == nil || d.has("apiVersion") {
 		return false

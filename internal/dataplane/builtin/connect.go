@@ -162,7 +162,10 @@ func (m *target) clearResets() {
 	}
 }
 
-// recordEarlyReset records that a target reset a connection before sending any data.
+// recordEarlyReset handles a target that accepted a connection, but reset it before sending any data, and so
+// probably cannot serve. It notifies the health checker. If the reset came soon after the dial, new clients try
+// that target last for a while. A bad request can also cause a reset, so that takes several in a row if the
+// client had sent data.
 func (d *Dataplane) recordEarlyReset(m *target, c *conn, clientSentData bool, after time.Duration) {
 	d.opts.Suspect(m.shared.key.Address)
 	if after > earlyResetWindow {

@@ -41,7 +41,9 @@ func (t *tenantFlows) remove(f *flow) {
 	delete(t.flows, f)
 }
 
-// evictionCandidate chooses from a random sample. It returns nil if there is no open flow.
+// evictionCandidate chooses which of a tenant's UDP flows to end when a new one needs room at a flow limit.
+// From a random sample, it takes the longest-idle flow of the client that has the most. It returns nil if there
+// is no open flow.
 func (t *tenantFlows) evictionCandidate() *flow {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -82,7 +82,9 @@ func (d *Dataplane) setGroup(g *group, next *lb.Group) (startDrain func()) {
 	}
 }
 
-// sweep drains the targets that were removed from g and deletes those that have no connections.
+// sweep handles the targets that are no longer in group g. It starts to drain those that were still in old, the
+// previous list, and ends their UDP flows at once. A removed target stays in g.targets, so that its connections
+// are counted, until a sweep finds it without any.
 func (d *Dataplane) sweep(g *group, old *groupView) {
 	oldSpecs := make(map[*target]*lb.Target, len(old.targets))
 	for i, m := range old.targets {

@@ -155,8 +155,9 @@ func (d *Dataplane) Purge() error {
 	return errors.Join(errs...)
 }
 
-// assign records whether f needs its IP address on this host, according to its AssignAddress
-// setting.
+// assign updates f's reference to its load balancer address after f was created or its AssignAddress setting
+// changed. The address stays on this host while any frontend refers to it, including a draining one. The last
+// release removes it, and applyListeners adds a missing one.
 func (d *Dataplane) assign(f *frontend) {
 	want := f.config.Load().AssignAddress
 	f.mu.Lock()

@@ -37,7 +37,9 @@ func newIdleListeners() (*idleListeners, error) {
 	return &idleListeners{epoll: epoll, raw: raw, byFD: map[int32]*acceptor{}}, nil
 }
 
-// run removes each listener that has a client, and passes it to wake. It returns after close.
+// run waits with epoll for a client on any idle listener, which is a TCP listener that currently has no
+// goroutine of its own, to save memory. It removes such a listener from the set, and passes it to wake, which
+// starts to accept. It returns after close.
 func (s *idleListeners) run(wake func(*acceptor)) {
 	events := make([]unix.EpollEvent, 64)
 	s.raw.Read(func(epoll uintptr) (done bool) {
@@ -69,7 +71,8 @@ func (s *idleListeners) add(a *acceptor) error {
 	return nil
 }
 
-// take removes and returns the listener with a file descriptor, or nil.
+// take removes the listener with a file descriptor from the set that waits for clients, because one has arrived
+// and the listener gets its own goroutine. It returns nil if the listener has been closed and forgotten.
 func (s *idleListeners) take(fd int32) *acceptor {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -131,8 +131,9 @@ func (l *limiter) admit(t *ticket) bool {
 	return admitted
 }
 
-// exchange is the part of admit that holds the lock. If the tenant is at its limit, it takes the allowance of heavier
-// sessions for t. The caller must abort those losers, even if t is not admitted.
+// exchange charges a new connection or UDP flow t to its tenant's limits, and is the part of admit that holds
+// l.mu. If the tenant is at its limit, it makes room by taking the allowance of sessions of a heavier load
+// balancer or client. The caller must abort those losers, even if t is not admitted.
 func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,8 +177,9 @@ func (l *limiter) payerLocked(newcomer *ticket) *ticket {
 	return dominant
 }
 
-// dominantClientLocked returns the newest session of a client that uses several load balancers of a tenant, and
-// holds more than any of them. It returns nil if there is no such client.
+// dominantClientLocked finds a client that spreads its sessions over several load balancers of a tenant, and
+// holds more than any one of those. Comparing load balancers would overlook it when a session must be aborted
+// at the tenant's limit. It returns that client's newest session, or nil if there is no such client.
 func (l *limiter) dominantClientLocked(tenant holder) *ticket {
 	newest := l.byClient.Heaviest(tenant).Newest()
 	if newest == nil {

@@ -84,8 +84,8 @@ func (a *acceptor) close() {
 	a.dataplane.metrics.listeners.Dec()
 }
 
-// listen makes the listening TCP socket f the socket of l. No goroutine runs for it until d.idle sees its first
-// client.
+// listen makes the listening TCP socket f the socket of l, and adds it to d.idle, the epoll set that waits for
+// the clients of all quiet listeners. To save memory, l gets a goroutine only when a client arrives.
 func (d *Dataplane) listen(l *listener, f *os.File) error {
 	if err := d.startIdleListeners(); err != nil {
 		return err
@@ -107,8 +107,9 @@ func (d *Dataplane) listen(l *listener, f *os.File) error {
 	return nil
 }
 
-// startIdleListeners sets d.idle unless it is set, and then starts the goroutines that only TCP needs.
-// The caller must hold d.mu.
+// startIdleListeners starts the background work for TCP when the first TCP listener opens: one goroutine waits
+// for the clients of all listeners that have no goroutine of their own (d.idle), and another limits the kernel
+// memory of the connections. Later calls do nothing. The caller must hold d.mu.
 func (d *Dataplane) startIdleListeners() error {
 	if d.idle != nil {
 		return nil

@@ -51,7 +51,9 @@ func (d *Dataplane) limitMemory() {
 	}
 }
 
-// shedMemory resets the largest connections of the heaviest users, until the others fit into budget bytes.
+// shedMemory resets TCP connections if their kernel buffers together exceed budget bytes, as slow clients or
+// targets can make them do. The largest connections of the heaviest tenant, load balancer and client go first.
+// Measuring each connection is expensive, so it first rules out a shortage by cheaper counts.
 func (d *Dataplane) shedMemory(budget int) {
 	if d.limiter.countSessions() <= budget/maxConnMemory {
 		return

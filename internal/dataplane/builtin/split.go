@@ -14,7 +14,9 @@ type split struct {
 	counters          *portCounters
 }
 
-// choose returns the frontend for a new client, or nil if no share takes new clients.
+// choose returns the frontend for a new client of a port that may have several weighted backends (shares), each
+// with a frontend of its own. A hash of the client selects one by weight, after failover by priority. It
+// returns nil if no share takes new clients.
 func (s *split) choose(client netip.AddrPort) *frontend {
 	if len(s.Split) == 0 {
 		return s.byShare[0]

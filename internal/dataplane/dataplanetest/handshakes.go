@@ -158,7 +158,8 @@ func clientOf(s service, n int) netip.AddrPort {
 	return client(n)
 }
 
-// attempt sends one SYN, and gives up before it would be retransmitted.
+// attempt sends one SYN from the client, and gives up before it would be retransmitted. A scenario with a
+// firewall fault thereby causes exactly one handshake for the data plane to count.
 func (w *testEnv) attempt(source, to netip.AddrPort) {
 	w.Helper()
 	w.must(w.client.Do(func() error {

@@ -63,7 +63,8 @@ func serveHost(f Factory, log *slog.Logger) error {
 	return nil
 }
 
-// watch applies health changes and counts the data plane's Changed signals.
+// watch runs in the child process, in place of the proxy's main loop. It applies the configuration again when a
+// health check's result changes, and counts the data plane's Changed signals, so that scenarios can check them.
 func (h *Host) watch(log *slog.Logger) {
 	for {
 		select {

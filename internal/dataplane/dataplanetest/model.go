@@ -101,7 +101,8 @@ func (s *model) run(w *testEnv, p *proxy, t *rapid.T) error {
 	return s.waitForDrainCounts(p)
 }
 
-// step makes one random change and returns its description.
+// step makes one random change to the configuration that the property-based Model scenario applies next, such
+// as draining a target or turning a port off. It returns a description for failure messages.
 func (s *model) step(t *rapid.T) string {
 	tenant := rapid.SampledFrom([]lb.TenantID{shop, "neighbor"}).Draw(t, "tenant")
 	port := s.ports[rapid.IntRange(0, len(s.ports)-1).Draw(t, "port")]

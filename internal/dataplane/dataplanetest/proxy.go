@@ -67,7 +67,8 @@ func (h *host) startWithProxyCapabilities(cmd *exec.Cmd) error {
 	return <-started
 }
 
-// limitCapabilities affects the processes that the calling thread starts.
+// limitCapabilities drops all capabilities that an installed proxy lacks, so that scenarios fail if a data
+// plane needs more. It affects the processes that the calling thread starts.
 func limitCapabilities() error {
 	for c := range uintptr(unix.CAP_LAST_CAP + 1) {
 		if c == unix.CAP_NET_ADMIN || c == unix.CAP_NET_RAW || c == unix.CAP_NET_BIND_SERVICE {

@@ -90,6 +90,9 @@ func forEachMode(t *testing.T, f Factory, test func(*testEnv, *proxy, forwarding
 // RunHostPorts checks that the addresses that a data plane adds expose no daemon of the host.
 func RunHostPorts(t *testing.T, f Factory) { forEachMode(t, f, testHostPorts) }
 
+// testHostPorts checks that a load balancer address that the data plane adds to its host does not expose the
+// host's daemons, also after restarts. As a control, it shows that a daemon does answer there without the
+// proxy's nftables tables.
 func testHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
 	h := p.host
 	w.startDaemon(h)
@@ -127,6 +130,9 @@ table inet services {
 // RunTranslatedHostPorts checks that the addresses that a data plane adds expose no hostPort or node port.
 func RunTranslatedHostPorts(t *testing.T, f Factory) { forEachMode(t, f, testTranslatedHostPorts) }
 
+// testTranslatedHostPorts checks that a load balancer address that the data plane adds to its host does not
+// expose a Pod's hostPort or a node port, whose NAT rules match every address of the host. The last case uses
+// lb.DiscardPort, the target port of a directly forwarded Service that has no node ports.
 func testTranslatedHostPorts(w *testEnv, p *proxy, mode forwardingMode) {
 	h := p.host
 	w.startDaemon(h)
@@ -185,7 +191,9 @@ var (
 	ruleWithPackets = regexp.MustCompile(`.* packets [1-9].*`)
 )
 
-// expectPrivate watches the end of the input hook, so it need not wait for answers that never come.
+// expectPrivate fails the test if packets for a load balancer address reach the host's own daemons, or if the
+// daemon no longer answers on the host's own address. It counts packets at the end of the input hook, so it
+// need not wait for answers that never come.
 func (w *testEnv) expectPrivate(h *host, when string) {
 	w.Helper()
 	forDaemons := fmt.Sprintf("th dport { %d, %d } meta l4proto { tcp, udp } ct state new", requestedPort, unusedPort)
@@ -224,8 +232,10 @@ func (w *testEnv) dialBothFamilies() []*conn {
 	return []*conn{w.dial(vip(assignedVIP, 80)), w.dial(vip6(assignedVIP, 80))}
 }
 
-// countUnserved sends all kinds of packets to the addresses of open connections. It returns the matches
-// that counted one at the end of a hook, or "".
+// countUnserved detects leaks of traffic that no load balancer serves. It sends such packets (see sendUnserved)
+// to the addresses of the open connections, and counts them with the nftables matches at the end of a hook on
+// the proxy's host. An echo on each connection shows that they have been processed. It returns the rules that
+// counted a packet, or "".
 func (w *testEnv) countUnserved(open []*conn, hook string, matches ...string) string {
 	w.Helper()
 	h := w.hosts[0]

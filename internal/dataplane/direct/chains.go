@@ -34,7 +34,8 @@ func (l *layout) hookChain(d device) nft.Chain {
 
 func (f *family) chain(name string) string { return name + f.Suffix }
 
-// newChain returns a regular chain that sees only the packets of this family.
+// newChain returns a regular chain that sees only the packets of this family. nft can print the names of IP
+// header fields only in a rule that names the family, so such rules get that match.
 func (f *family) newChain(name string, rules ...nft.Rule) nft.Chain {
 	c := nft.Chain{Name: name}
 	for _, r := range rules {
@@ -96,7 +97,8 @@ func (l *layout) admitChain(f *family) nft.Chain {
 
 // forwardedChain handles the packets that a proxy has already sent to a node. If the TTL is unchanged, this
 // host is that node, and the packet continues to the IP stack. Otherwise a node has sent it back, and it is
-// dropped.
+// dropped. Without this check, a proxy on the node would choose a node again, and a returned packet would
+// loop.
 func (l *layout) forwardedChain(f *family) nft.Chain {
 	return f.newChain(f.chain("forwarded"),
 		nft.Join(f.TTL().Is(netfilter.TTLForwarded), acceptUnmarked()),
@@ -283,7 +285,8 @@ func (c *cache) skipHeavyClientRule() nft.Rule {
 }
 
 // renewChain creates or renews the entry of an open flow, and sends the packet. If the set is full, the rules
-// that record the flow do not match, and the last rule counts the packet as uncached.
+// that record the flow do not match, and the last rule counts the packet as uncached. The entry keeps the
+// flow on its node if the targets change and its slot gets another one.
 func (l *layout) renewChain(c *cache) nft.Chain {
 	f, key := c.family, c.family.ownFlow().key()
 	send := nft.Goto(f.chain("send"))
@@ -294,8 +297,9 @@ func (l *layout) renewChain(c *cache) nft.Chain {
 	)
 }
 
-// closeChain moves a connection to the set of closing flows, where the client's last packets find it without
-// renewing it for hours.
+// closeChain handles a client's FIN or reset. The proxy never sees the node's side of a connection, so it
+// cannot delete the entry yet. It moves the entry to the set of closing flows, where the client's last
+// packets still find their node, but which expires in seconds instead of hours.
 func (l *layout) closeChain(c *cache) nft.Chain {
 	f, key := c.family, c.family.ownFlow().key()
 	send := nft.Goto(f.chain("send"))

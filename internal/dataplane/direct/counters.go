@@ -65,7 +65,8 @@ func (l *layout) writeCounters(t *transaction, front *frontend) {
 	front.countedFor = owner
 }
 
-// saveCounters reads the counters of a table that is being replaced. The table may have none.
+// saveCounters reads the traffic counters before a rebuild replaces the table, so that the new table
+// continues from the same values. The table may have none.
 func (f *Forwarder) saveCounters() map[string]*portcount.Port {
 	saved := map[string]*portcount.Port{}
 	for _, family := range f.layout.families() {
@@ -85,7 +86,9 @@ func (f *Forwarder) Serves(s lb.Socket) bool {
 	return f.kernel.err == nil && f.frontends[s] != nil
 }
 
-// Samples reads the counters of the frontends that have had traffic, through the given socket.
+// Samples returns the traffic counters of the directly forwarded frontends that have had traffic, for the
+// tenants' traffic metrics. It reads through the netlink socket c, and fails if the table is replaced
+// meanwhile.
 func (f *Forwarder) Samples(c *nl.Conn) ([]telemetry.Sample, error) {
 	before := f.tableState()
 	if !before.exists {

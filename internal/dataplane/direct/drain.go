@@ -101,8 +101,9 @@ func (g *group) hasExpired(d *drain, now time.Time) bool {
 	return true
 }
 
-// openFlows returns the number of flows to report for a target's drain. It is at least 1 while there may be
-// flows that the cache does not have.
+// openFlows returns the number of flows to report for a target's drain, where 0 means that the drain is
+// complete. The cache can lack flows after a restart, an overflow or the loss of a peer. The result is then
+// at least 1, so that a target is not reported as drained while it may still have clients.
 func (c *cache) openFlows(g *group, d *drain, now time.Time) int64 {
 	mayMissFlows := now.Before(c.completeAt) && !g.hasExpired(d, now)
 	if mayMissFlows || !d.isEmpty() {
@@ -113,6 +114,7 @@ func (c *cache) openFlows(g *group, d *drain, now time.Time) int64 {
 
 // RestrictDraining applies new source ranges to frontends that have moved to another data plane, but still
 // have flows here. successors holds their current settings. The next scan ends the flows of excluded clients.
+// Without it, a client that has lost access would keep the connections that it opened before the move.
 func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -154,7 +154,9 @@ func (f *Forwarder) Apply(previous, next *lb.Config, changes lb.Changes) []lb.Pr
 	return f.problems()
 }
 
-// revokesAccess reports whether an outdated table could forward packets that the changes forbid.
+// revokesAccess reports whether the changes may take access away: they remove a direct frontend, set source
+// ranges or suspend a tenant. If such an update cannot be written, Apply deletes the table rather than let it
+// forward packets that are now forbidden.
 func revokesAccess(changes *lb.Changes) bool {
 	restrictsClients := func(c lb.FrontendChange) bool {
 		if c.New == nil { // Another tenant may get the socket.

@@ -71,7 +71,8 @@ func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess
 
 func (e entry) client() netip.Prefix { return fairshare.Client(e.key.client.Addr()) }
 
-// followsSlot reports whether a flow would reach the same node without its entry.
+// followsSlot reports whether a cached flow would reach the same node by its hash alone. Only such entries
+// can be evicted from a full cache without breaking a connection.
 func (f *Forwarder) followsSlot(e entry) bool {
 	front := f.frontends[e.key.socket]
 	if front == nil {

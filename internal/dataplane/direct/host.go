@@ -155,7 +155,8 @@ func (s *sockets) defaultRouteDevices() map[int]bool {
 }
 
 // facesPods reports whether an interface connects the host to its own Pods or containers. Nodes of other
-// clusters have no route to those, so their connections need NAT.
+// clusters have no route to those, so their connections need NAT. readHost therefore attaches no direct
+// forwarding rules to such an interface.
 func facesPods(link netlink.Link, all []netlink.Link) bool {
 	switch link.Type() {
 	case "openvswitch":

@@ -400,7 +400,8 @@ func (l *layout) writeSlot(t *transaction, p *profile, slot int, now time.Time) 
 	p.slots[slot] = want
 }
 
-// sourceElements returns the profile's allowed ranges. The kernel compares ranges in network byte order.
+// sourceElements returns the client ranges that may use the profile's frontends, as set elements in which
+// admitChain looks up a packet's mark and source address. The kernel compares ranges in network byte order.
 func (p *profile) sourceElements() (elements []nft.Element) {
 	id := binary.BigEndian.AppendUint32(nil, uint32(p.mark))
 	for _, prefix := range p.sources {
@@ -426,7 +427,9 @@ type savedFlow struct {
 	expires time.Duration
 }
 
-// saveFlows reads the flows of all caches. It relies only on the table, which another process may have written.
+// saveFlows reads the cached flows before a rebuild replaces the table, so that restoreFlows can keep open
+// connections on their nodes. It returns target addresses instead of marks, because another process may have
+// written the table.
 func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
 	read := func(s *nft.Set, visit func(nft.Element)) {
 		err = errors.Join(err, nl.IgnoreInterrupted(f.layout.Elements(f.o.Writes, s, visit)))

@@ -13,7 +13,9 @@ import (
 
 var _ dataplane.TargetMonitor = (*Forwarder)(nil)
 
-// TargetFaults implements dataplane.TargetMonitor for the pools of directly forwarded frontends.
+// TargetFaults implements dataplane.TargetMonitor. For each directly forwarded pool, it returns the nodes
+// that may pass their health check, but at which direct forwarding fails: those on another subnet, those that
+// ignore the probe, and those that answer ARP for load balancer addresses.
 func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
 	if !f.hasTable() {
 		return nil, nil
@@ -125,7 +127,8 @@ func (f *Forwarder) Counts() (tenants map[lb.TenantID]TenantCounts, denied uint6
 	return tenants, f.denied
 }
 
-// Connections returns the number of accepted flows of each directly forwarded socket. The numbers can restart from 0.
+// Connections returns the number of flows that each directly forwarded socket has accepted so far, for the
+// proxy's Prometheus counters. It does not count open flows, and the numbers can restart from 0.
 func (f *Forwarder) Connections() (map[lb.Socket]uint64, error) {
 	before := f.tableState()
 	if !before.exists {

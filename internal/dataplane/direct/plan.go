@@ -237,9 +237,10 @@ func (f *Forwarder) ensureCache(key cacheKey) *cache {
 	return c
 }
 
-// ensureProfile returns the cache's profile for key, and adds it to the model if necessary. It returns nil if
-// all profile IDs are in use. That cannot happen for the zero key, which has a reserved ID. For any other
-// key, the caller must complete a new profile with joinGroup.
+// ensureProfile returns the profile for key, which is the table of slots that frontends with the same targets
+// and settings share. It adds the profile to the model if necessary, and returns nil if all profile IDs are
+// in use. Removed frontends use the zero key, which has a reserved ID. For any other key, the caller must
+// complete a new profile with joinGroup.
 func (f *Forwarder) ensureProfile(c *cache, key profileKey) *profile {
 	if p := c.profiles[key]; p != nil {
 		return p
@@ -345,8 +346,9 @@ func (f *Forwarder) clearServing(g *group) {
 	g.serving = map[netip.Addr]bool{}
 }
 
-// locateGroup records whether this host is one of the group's targets. If that has changed, it queues the
-// group's sockets for TakeDelegationChanges.
+// locateGroup records whether this host is itself one of the group's target Nodes. If so, the main nftables
+// table must leave the group's connections to the local kube-proxy. When that changes, locateGroup queues the
+// group's sockets for TakeDelegationChanges, so that the table is updated.
 func (f *Forwarder) locateGroup(g *group) {
 	isLocal := func(t lb.Target) bool { return f.nodes[t.Address].isLocal }
 	var localTarget netip.Addr
@@ -432,7 +434,9 @@ func (f *Forwarder) chooseNodes(p *profile) {
 	}
 }
 
-// usableTargets removes the targets on other subnets. It also removes those that fail the probe, unless all do.
+// usableTargets returns the targets that may get slots for direct forwarding. Packets are sent to a node's
+// MAC address, so it removes the targets on other subnets. It also removes those that fail the test for
+// direct forwarding (see sendProbe), unless all do.
 func (f *Forwarder) usableTargets(g *group, targets []lb.Target) []lb.Target {
 	targets = slices.DeleteFunc(targets, func(t lb.Target) bool { return !f.nodes[t.Address].isReachable() })
 	if len(targets) == 0 {

@@ -51,7 +51,9 @@ type probeState struct {
 	missed              int
 }
 
-// update records whether the node has answered since the last probe, and whether its MAC address is known.
+// update records the outcome of testing whether a node answers for a load balancer address. A silent node
+// fails only after several probes and answerTimeout. If its MAC address is unknown (isPresent is false), it
+// counts as down instead, which does not rule out direct forwarding.
 func (s *probeState) update(answered, isPresent bool, now time.Time) {
 	switch {
 	case answered:
@@ -298,7 +300,9 @@ func (f *Forwarder) nodesOfRound(now time.Time) map[*node]bool {
 	return probed
 }
 
-// nodesToProbe marks the targets of all direct and probed frontends as used, and returns those to probe.
+// nodesToProbe returns the nodes to test for direct forwarding: the targets of the frontends that use it or
+// are waiting for the test, except those that are draining, on another subnet, or this host. It marks all
+// those targets as used, so that expireNode keeps them.
 func (f *Forwarder) nodesToProbe(now time.Time) map[*node]bool {
 	groups := map[*lb.Group]struct{}{}
 	for _, c := range f.caches {
@@ -398,8 +402,9 @@ type verdictKey struct {
 	device int
 }
 
-// verdictFor returns the result of testing a frontend that has lb.ForwardProbeDirect. The result is cached,
-// because many frontends have the same targets.
+// verdictFor tells whether direct forwarding would work for a frontend that still uses NAT while its nodes
+// are tested (lb.ForwardProbeDirect). Apply reports any result but the zero value as a problem. The result is
+// cached, because many frontends have the same targets.
 func (f *Forwarder) verdictFor(front *lb.Frontend) verdict {
 	_, targets := f.poolAndGroup(front)
 	key := verdictKey{targets, f.host.subnetOf(front.ID.Address).device}

@@ -241,7 +241,9 @@ func (f *Forwarder) recordDrains(c *cache, open map[*drain]int64, now time.Time)
 	return isDraining
 }
 
-// recordFrontendDrains is the part of recordDrains for the cache's removed frontends.
+// recordFrontendDrains stores how many flows a scan found for each of the cache's removed frontends. Such a
+// frontend stays in the table for its open flows, and is deleted here once it has none. The result is true if
+// any remains.
 func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
 	// drain.record ignores an empty scan during settleDelay, because a handshake can still complete. A removed
 	// frontend does not wait for handshakes, because kube-proxy removes its rules too.
@@ -258,7 +260,9 @@ func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now ti
 	return isDraining
 }
 
-// recordTargetDrains is the part of recordDrains for the draining and removed targets of one group.
+// recordTargetDrains stores how many flows a scan found for each draining or removed target of a group, and
+// forgets the drains that are no longer needed. It reports whether a drain is incomplete, in which case the
+// cache is scanned again soon.
 func (f *Forwarder) recordTargetDrains(g *group, open map[*drain]int64, now time.Time) (isDraining bool) {
 	for address, d := range g.drains {
 		d.record(open[d], now)

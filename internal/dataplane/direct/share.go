@@ -32,8 +32,9 @@ func (f *Forwarder) DisplacedFlows() []dataplane.Flow {
 	return flows
 }
 
-// shareFairly returns up to limit flows, and the tenants that lose some. Each tenant gets an equal part of the
-// limit, and the parts that tenants do not need go to the others.
+// shareFairly chooses the displaced flows that this proxy tells its peers about, so that one tenant cannot
+// fill the list. It returns up to limit flows, and the tenants that lose some. Each tenant gets an equal part
+// of the limit, and the parts that tenants do not need go to the others.
 func shareFairly(byTenant map[lb.TenantID][]dataplane.Flow, limit int) (flows []dataplane.Flow, truncated []lb.TenantID) {
 	smallestFirst := slices.SortedFunc(maps.Keys(byTenant), func(a, b lb.TenantID) int {
 		return cmp.Or(cmp.Compare(len(byTenant[a]), len(byTenant[b])), cmp.Compare(a, b))
@@ -54,8 +55,9 @@ func shareFairly(byTenant map[lb.TenantID][]dataplane.Flow, limit int) (flows []
 // DisplacedFlowsChanged implements dataplane.FlowSharer.
 func (f *Forwarder) DisplacedFlowsChanged() <-chan struct{} { return f.displacedChanged }
 
-// LearnFlows implements dataplane.FlowSharer. A flow that does not match the configuration yet takes effect
-// with the first scan after it does.
+// LearnFlows implements dataplane.FlowSharer. It replaces a peer's displaced flows and writes them to the
+// kernel, so that they keep their nodes if this proxy takes over the peer's traffic. A flow that does not
+// match the configuration yet takes effect with the first scan after it does.
 func (f *Forwarder) LearnFlows(peer string, flows []dataplane.Flow) (err error) {
 	next := flowsBySocket{}
 	for _, flow := range flows {

@@ -231,8 +231,9 @@ func (c *Checker) remove(s *state) {
 	}
 }
 
-// Suspect tells the Checker that a connection to the target at address failed. It schedules the
-// target's health checks early and does not wait for them.
+// Suspect tells the Checker that a connection to the target at address failed. It schedules the target's
+// health checks early and does not wait for them. A data plane calls it so that a dead target is removed
+// without waiting for the check interval.
 func (c *Checker) Suspect(address netip.Addr) {
 	now := time.Now()
 	c.mu.Lock()

@@ -104,8 +104,9 @@ func (h *portHistory) isFiltered() bool {
 	return h.last.err == nil && errors.Is(h.last.healthErr, errTimedOut) && !isStall(h.last.healthErr)
 }
 
-// nextPorts chooses the TCP node ports to try. While one is open, it is the only one. Namespaces take
-// turns, so that one with many broken Services cannot make a Node look dead.
+// nextPorts chooses the TCP node ports that a check tries, to learn whether a Node still forwards while its
+// health port fails. all has one list for each namespace. While a port is open, it is the only one.
+// Namespaces take turns, so that one with many broken Services cannot make a Node look dead.
 func (h *portHistory) nextPorts(all [][]uint16) []uint16 {
 	if len(all) == 0 {
 		return nil
@@ -259,8 +260,9 @@ func (c *Checker) judgeClosedNode(check lb.Check, f *fallbackRun, healthErr erro
 	return err
 }
 
-// compareWithPeer returns errNodePortClosed if f.peer accepts one of the ports that a Node refused. The
-// port of a Service without Pods is closed on both.
+// compareWithPeer tells a Node that lacks its forwarding rules, as after a reboot, from a Service without
+// Pods, whose port is closed on all Nodes. It tries the refused ports on another Node (f.peer), and returns
+// errNodePortClosed if one is open there.
 func (c *Checker) compareWithPeer(f *fallbackRun, check lb.Check, refused []uint16) error {
 	if !f.peer.IsValid() {
 		return nil
@@ -283,7 +285,9 @@ type portResults struct {
 	localErr error
 }
 
-// tryPorts starts to connect to each port except 0. The returned function waits for the results.
+// tryPorts starts to connect to each of a Node's given ports except 0, as evidence of its health besides the
+// health port. It counts the attempts in f for the tenant's rate limit. The returned function waits for the
+// results.
 func (c *Checker) tryPorts(f *fallbackRun, address netip.Addr, check lb.Check, ports ...uint16) (wait func() portResults) {
 	var (
 		attempts sync.WaitGroup

@@ -34,7 +34,10 @@ func (c *Checker) hasHealthyPeer(s *state, matches func(*state) bool) bool {
 	return false
 }
 
-// mayStillForward reports whether the failure of a Local Service's health port can be due to a slow kube-proxy.
+// mayStillForward reports whether a Node of a Service with externalTrafficPolicy Local probably still
+// forwards although its health port stalls or returns an error status, as when its Pod is being replaced.
+// That requires a ready Pod on some Node, and a passed check within handoverTimeout. awaitsSuccessor uses it
+// to keep the Service's last Healthy Node.
 func (c *Checker) mayStillForward(s *state, now time.Time) bool {
 	// If the hub is slow or unreachable, the fallback still lists the old Pod's Node.
 	hasReadyPod := slices.ContainsFunc(c.fallbacks[s.owner][s.Check], func(f *lb.Fallback) bool { return f.Local && len(f.Nodes) > 0 })

@@ -57,9 +57,10 @@ func (c *Checker) runHeartbeats(ctx context.Context, start func(netip.AddrPort) 
 	}
 }
 
-// heartbeatHosts returns the hosts to test. It leaves out checks whose timing the user has chosen,
-// ports behind a firewall, and ports that would log an error if a stalled proxy completed a
-// connection without a TLS or PROXY header.
+// heartbeatHosts returns the healthy target addresses to which RunHeartbeats sends a SYN every second, to
+// detect a dead machine between checks. It leaves out checks whose timing the user has chosen, tenants with
+// more addresses than their rate limit, ports behind a firewall, and ports that would log an error if a
+// stalled proxy completed a connection without a TLS or PROXY header.
 func (c *Checker) heartbeatHosts() []*host {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,8 +84,10 @@ func (c *Checker) heartbeatHosts() []*host {
 	return hosts
 }
 
-// findSilent returns the hosts that do not respond. They are dead if another host of their tenant
-// responds. Otherwise, the fault is probably closer to this proxy, and the health checks decide.
+// findSilent sends up to four SYNs to each target host within 750 ms, and returns the hosts that answer none.
+// They are dead if another host of their tenant responds, and the caller marks them Unhealthy at once.
+// Otherwise they are only unreachable: the fault is probably closer to this proxy, so the health checks
+// decide.
 func findSilent(hosts []*host, start func(netip.AddrPort) handshake) (dead, unreachable []*host) {
 	const ms = time.Millisecond
 	reachable := map[lb.TenantID]bool{}

@@ -52,8 +52,9 @@ func (c *Checker) Hint(check lb.Check, ready, others []netip.Addr) {
 	c.dispatch(now, 0)
 }
 
-// Recheck tells the Checker that the matching addresses have become reachable. It acts like a Hint that
-// all of their checks are about to pass.
+// Recheck tells the Checker that the matching addresses have become reachable, as when a tenant's tunnel
+// connects. Their failing checks run at once, and one success is enough, so that traffic resumes without
+// waiting for several intervals.
 func (c *Checker) Recheck(matches func(netip.Addr) bool) {
 	now := time.Now()
 	c.mu.Lock()

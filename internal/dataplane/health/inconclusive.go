@@ -49,8 +49,8 @@ func (c *Checker) judgeInconclusive(s *state, answer error, now time.Time) error
 	return nil // A first Machine becomes ready only after it has received traffic.
 }
 
-// hasHealthyPeerIn reports whether another target of the group is healthy, passed its last check
-// and matches.
+// hasHealthyPeerIn reports whether another API server of the group is healthy, passed its last check and
+// matches. judgeInconclusive compares with those servers to interpret an answer such as status 403.
 func (c *Checker) hasHealthyPeerIn(group *lb.Fallback, s *state, matches func(*state) bool) bool {
 	isHealthyPeer := func(p lb.Probe) bool {
 		peer := c.probes[p]

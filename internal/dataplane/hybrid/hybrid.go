@@ -166,7 +166,9 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	return outcome, nil
 }
 
-// restrictDraining applies source ranges to the connections that a port left behind when it moved.
+// restrictDraining enforces changed source ranges on a port's older connections. A port moves between the
+// kernel and user space when, for example, the PROXY protocol is turned on. Its connections then drain in the
+// previous data plane, which no longer gets the port's configuration.
 func (d *Dataplane) restrictDraining(changes []lb.FrontendChange) {
 	restricted := map[lb.FrontendID]*lb.Frontend{}
 	for _, c := range changes {

@@ -48,7 +48,9 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// addFamily adds the counters or gauges of other to sum.
+// addFamily merges a metric that both data planes export under the same name, because Prometheus rejects
+// duplicate series. It adds the counters or gauges of other to those of sum with the same labels, and appends
+// the rest.
 func addFamily(sum, other *dto.MetricFamily) {
 	byLabels := map[string]*dto.Metric{}
 	for _, series := range sum.Metric {

@@ -79,11 +79,11 @@ func addressProblem(id lb.FrontendID, err error) lb.Problem {
 	return p
 }
 
-// syncAddresses removes unused addresses from the host, and restores missing ones. The caller must
-// hold d.mu.
+// syncAddresses removes the load balancer addresses from the host that no HTTP listener or draining connection
+// needs anymore, and restores missing ones. The caller must hold d.mu.
 //
-// An address can also have layer 4 ports. It then belongs to the data plane that added it first,
-// which may remove it. d.synced stays false while that is possible, so that the check is repeated.
+// An address can also have layer 4 ports. It then belongs to the data plane that added it first, which may
+// remove it. d.synced stays false while that is possible, so that the check is repeated.
 func (d *Dataplane) syncAddresses() error {
 	d.synced = true
 	host, err := d.owner.List()

@@ -180,8 +180,10 @@ func groupByClient(connections []connection) [][]connection {
 	return slices.Collect(maps.Values(byClient))
 }
 
-// limitClients resets the newest connections of the clients that have too many of the open ones.
-// budget is the number for all clients together.
+// limitClients keeps one client address from using up the connections of a tenant or a shared listener. It adds
+// to v.resets the newest connections of each client above the limit per client, or above its fair share of
+// budget, which is the number for all clients together. Trusted proxies, such as a CDN, are limited only by
+// that share.
 func (a *admission) limitClients(v *verdict, open []connection, budget int) {
 	perClient := cmp.Or(a.perClient, math.MaxInt)
 	if len(open) <= min(perClient, budget) {

@@ -352,8 +352,10 @@ func (t *transfer) add(s serverSocket) {
 	}
 }
 
-// heaviestTransfers returns the transfers that must end so that each tenant is within its share of the
-// budget. The tenant that holds the most loses first, because that can make enough room for the others.
+// heaviestTransfers chooses the connections to reset when slow downloads and uploads hold too much of the
+// Server's memory. A transfer is a client connection with its backend connections, and budget is in bytes. It
+// returns those that must end so that each tenant is within its share. The tenant that holds the most loses
+// first, because that can make enough room for the others.
 func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) {
 	var total int64
 	byTenant := map[lb.TenantID][]*transfer{}
@@ -385,8 +387,9 @@ func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) 
 	}
 }
 
-// sortHeaviestFirst orders the transfers of a tenant by what their Route and their client hold together. That
-// finds one client that uses many Routes, and also one Route that has many clients. Ordinary requests come last.
+// sortHeaviestFirst puts a tenant's transfers (client connections with their buffers) in the order in which
+// they are reset when memory is short. It ranks each by what its Route and its client hold together. That finds
+// one client that uses many Routes, and also one Route that has many clients. Ordinary requests come last.
 func sortHeaviestFirst(transfers []*transfer) {
 	byRoute := map[string]int64{}
 	byClient := map[netip.Prefix]int64{}

@@ -166,8 +166,9 @@ func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachm
 	return problems
 }
 
-// trustedProxiesProblem reports a frontend that is not served, because its deny lists would see the address
-// of a proxy.
+// trustedProxiesProblem reports a frontend behind a CDN or load balancer (a trusted proxy) when the HTTP data
+// plane cannot take the client's address from that. The frontend is not served, because its deny lists would
+// see the address of the trusted proxy instead of the client's.
 func (c *compiler) trustedProxiesProblem(f *lb.Frontend) lb.Problem {
 	alternative := fmt.Sprintf("remove spec.ingress.trustedProxies from the class %q", f.Class)
 	if !f.TrustedProxies.BelievesHeaders() {

@@ -5,8 +5,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// endpointsPerBackend returns how many targets each backend of a tenant can use. Many backends can select
-// the same targets, and each gets its own copy. Node port backends have the limit nodesPerBackend instead.
+// endpointsPerBackend returns how many targets each backend of a tenant can use, so that together they stay
+// within budget.MaxEndpoints. That bounds the tenant's memory in the Server: many backends can select the same
+// targets, and each gets its own copy. Node port backends have the limit nodesPerBackend instead.
 func endpointsPerBackend(snapshot *lb.Snapshot) int {
 	var sizes []int
 	for _, r := range snapshot.Routes {

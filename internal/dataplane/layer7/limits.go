@@ -423,8 +423,9 @@ func (k knownSockets) includes(c connection) bool {
 	return isClient || isReported || reachesEndpoint
 }
 
-// ofServer takes the sockets that k includes, and omits those of other programs that connect to the same
-// endpoints. It recognizes the Server by the user that owns the listeners.
+// ofServer selects the Server's own client and backend connections from the sockets that k includes, each with
+// its tenant, so that the memory limit counts and resets only those. Other programs on the host can connect to
+// the same endpoints. It recognizes the Server by the Unix user that owns the listeners.
 func (k knownSockets) ofServer(sockets []socket) map[connection]serverSocket {
 	users := map[uint32]bool{}
 	for _, s := range sockets {

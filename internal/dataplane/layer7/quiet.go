@@ -41,7 +41,9 @@ func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
 	return sockets < l.lowestLimit(settings)/2 && l.buffers.isFarFromLimit(load, sockets)
 }
 
-// lowestLimit returns the fewest connections at which a tenant or a client is refused, or 0 if a quota has changed.
+// lowestLimit returns the fewest connections at which a tenant or a client is refused. canSkipRound skips the
+// expensive listing of sockets while the Server is far below that. It returns 0 if a quota has changed, which
+// forces a listing.
 func (l *limiters) lowestLimit(settings *limitSettings) int {
 	lowest := cmp.Or(l.connections.perClient, math.MaxInt)
 	for id, quota := range settings.quotas {

@@ -93,8 +93,9 @@ func (l *requestLimiter) decide(requests []LongRequest, now time.Time) (ended []
 	return ended
 }
 
-// excessRequests returns all requests of the connections that must end for the rest to fit in the budget. The
-// heaviest client loses a connection first. A client with no more requests than one connection can have loses none.
+// excessRequests chooses the client connections to reset when a few clients hold most of a tenant's concurrent
+// requests, and returns all their requests. budget is the number that may remain. The heaviest client loses a
+// connection first. A client with no more requests than one HTTP/2 connection can have loses none.
 func excessRequests(requests []LongRequest, budget int) (excess []LongRequest) {
 	byConnection := map[connection][]LongRequest{}
 	for _, r := range requests {

@@ -235,7 +235,8 @@ func (b *Backend) equal(other *Backend) bool {
 		slices.Equal(b.Endpoints, other.Endpoints)
 }
 
-// missesCertificate reports whether a host, listener or backend of r names an unavailable certificate.
+// missesCertificate reports whether a host, listener or backend of r names a certificate that this proxy has
+// not received. The Route is then reported as pending.
 func missesCertificate(tenant lb.TenantID, r *lb.Route, certificates map[lb.CertificateID]*Certificate) bool {
 	missing := func(name string) bool {
 		return name != "" && certificates[lb.CertificateID{Tenant: tenant, Name: name}] == nil

@@ -54,7 +54,8 @@ func RouteRef(tenant lb.TenantID, name string) lb.ObjectRef {
 	return lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(tenant), Name: name}
 }
 
-// Routes returns the Routes that can have traffic.
+// Routes returns the Routes that can have traffic, because a host or rule belongs to them. Servers use the
+// result to stop reporting the traffic counters of removed Routes.
 func (c *Config) Routes() map[lb.ObjectRef]bool {
 	routes := map[lb.ObjectRef]bool{}
 	for _, l := range c.Listeners {

@@ -86,7 +86,8 @@ func (u user) tenant() lb.TenantID { return lb.TenantID(u.loadBalancer.Namespace
 
 // excesses returns how many connections each tenant at its limit must give up. A tenant keeps those that it
 // had when it reached the limit, because a lower quota or share must not end connections. The exception is
-// overflow, the number of open connections that leave too little of the conntrack table.
+// overflow, the number of open connections that leave too little of the conntrack table. The arbiter closes
+// that many connections of the heaviest users, which makes room for the lighter ones that it still admits.
 func (a *arbiter) excesses(usage map[lb.TenantID]dataplane.Usage, overflow int) map[lb.TenantID]int {
 	excesses, ceilings := map[lb.TenantID]int{}, map[lb.TenantID]int{}
 	for id, u := range usage {

@@ -59,8 +59,8 @@ func (d *Dataplane) KeepAddresses(addresses map[netip.Addr]bool) {
 	}
 }
 
-// keep replaces the addresses that stay on the host without a frontend. It reports whether it has
-// released any.
+// keep replaces the addresses that stay on the host for another data plane's listeners, although no frontend
+// in nftables uses them. It reports whether it has released any, which the caller must then have removed.
 func (h *hostAddresses) keep(addresses map[netip.Addr]bool) (released bool) {
 	for a := range addresses {
 		if !h.kept[a] {

@@ -21,7 +21,9 @@ const chainKubeProxy = "to_kube_proxy"
 // directTable returns the name of the table for direct forwarding.
 func directTable(table string) string { return table + "_direct" }
 
-// leaveToKubeProxy changes a route so that it enforces the source ranges, but chooses no target.
+// leaveToKubeProxy changes the route of a directly forwarded port when this host is one of its target Nodes.
+// The rules then enforce the source ranges, but choose no target, and pass the connection to the local
+// kube-proxy. node is this host's address. lb.DiscardPort stands for a Service without node ports.
 func (r *route) leaveToKubeProxy(node netip.Addr) {
 	r.mark = markForKubeProxy
 	r.localNode = node

@@ -312,8 +312,9 @@ func (d *drainTracker) cancelRouteDrain(s *socket) {
 	}
 }
 
-// flushUnhealthy schedules conntrack flushes for unhealthy targets, so that their UDP flows move to
-// other targets.
+// flushUnhealthy schedules a conntrack scan for each unhealthy target that no longer has a slot. The scan
+// deletes the target's UDP flows and unanswered handshakes, which would otherwise keep following their
+// entries to it. A target that still has a slot, as when all targets fail, keeps its flows.
 func (d *drainTracker) flushUnhealthy(tables *slotTableSet, changes *lb.Changes, replaced replacedState) {
 	flushIfUnhealthy := func(s *slotTable, a netip.Addr) {
 		if s.pool == nil || tables.health.Status(s.key.Check, a) != lb.Unhealthy {

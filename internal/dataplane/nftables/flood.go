@@ -187,7 +187,9 @@ func (p *floodProtection) countHandshakes() (byTenant map[lb.TenantID]handshakes
 	return byTenant, stalled, nil
 }
 
-// floodedPorts returns the ports that need the SYN proxy.
+// floodedPorts returns the ports that must answer with SYN cookies, given one tenant's incomplete handshakes.
+// The tenant counts as flooded if their total reaches threshold. Only its ports with at least
+// floodedPortHandshakes of them are returned.
 func (h handshakes) floodedPorts(threshold int) []lb.Socket {
 	if len(h) < threshold {
 		return nil

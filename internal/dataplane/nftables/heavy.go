@@ -54,9 +54,10 @@ func (h holdings) parties() func(user) party {
 	}
 }
 
-// heaviest returns the users whose new connections must be refused. They belong to the parties that hold at
-// least half as much as the largest. If a few clients hold most of such a party's entries, the same rule
-// selects among those. Otherwise the whole load balancer is in crowded.
+// heaviest chooses whose new connections are refused when a tenant's connections or the source ports run out.
+// It looks at the parties (usually load balancers) that hold at least half as much as the largest. If a few
+// clients hold most of such a party's entries, it returns the heaviest of them in clients. Otherwise the
+// whole load balancer is in crowded.
 func (h holdings) heaviest() (clients map[user]bool, crowded map[party]bool) {
 	partyOf := h.parties()
 	totals, largestUser := map[party]int{}, map[party]int{}
@@ -102,9 +103,10 @@ func (h holdings) hasLoadBalancerBeside(crowded map[party]bool) bool {
 	return false
 }
 
-// debts returns how many entries each user must give up to free a number of them. Each one comes from the
-// heaviest user of the heaviest party. The unanswered flows of a party count as one user, so that datagrams
-// from many forged addresses do not make a real client the heaviest.
+// debts returns how many connections each client of a load balancer must lose, so that excess connections are
+// freed when a limit is reached. Each one comes from the heaviest user of the heaviest party (see parties).
+// The unanswered UDP flows of a party count as one user, so that datagrams from many forged addresses do not
+// make a real client the heaviest.
 func (h holdings) debts(excess int) holdings {
 	if excess <= 0 {
 		return nil

@@ -146,9 +146,9 @@ var _ dataplane.ShortageReporter = (*Dataplane)(nil)
 // Shortages implements dataplane.ShortageReporter.
 func (d *Dataplane) Shortages() map[lb.ObjectRef]bool { return d.limiter.shortages.Recent() }
 
-// CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
-// another proxy, the host's own connections, which always use this proxy, incomplete handshakes,
-// and dead connections.
+// CountConnections implements dataplane.ConnectionCounter. The result tells whether a draining proxy can stop
+// without breaking connections. It therefore omits UDP flows, which continue on another proxy, the host's own
+// connections, which always use this proxy, incomplete handshakes, and dead connections.
 func (d *Dataplane) CountConnections() (n int64, err error) {
 	var local lb.LocalAddresses
 	if err := d.conns.ns.do(func() (err error) {
@@ -402,7 +402,9 @@ func (l *limiter) count(tenants map[mark]lb.TenantID, entries, capacity int) (so
 	return ports, err
 }
 
-// block makes the sets contain want, and adds the connections that they have refused to usage.
+// block updates the nftables sets that refuse new connections of tenants, ports and clients at a limit, so
+// that they contain want. Their elements expire in case this process exits, so it renews those that are half
+// expired. It also adds the connections that the sets have refused to usage.
 func (l *limiter) block(want blockList, usage map[lb.TenantID]dataplane.Usage) error {
 	have := map[blockKey]nft.Element{}
 	v4, v6 := l.layout.v4, l.layout.v6

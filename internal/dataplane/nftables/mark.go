@@ -64,7 +64,8 @@ type markAllocator struct {
 
 func newMarkAllocator() *markAllocator { return &markAllocator{used: map[mark]bool{}, next: 1} }
 
-// allocate returns an unused mark with the given flag bits, or 0 if none is available.
+// allocate returns an unused mark with the given flag bits, or 0 if none is available. Each slot table needs
+// one, by which conntrack scans later recognize its connections.
 func (m *markAllocator) allocate(bits mark) mark {
 	for range markIDs {
 		id := m.next

@@ -232,7 +232,9 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 	}
 }
 
-// addDirectConnections updates the counters of the frontends that are forwarded directly.
+// addDirectConnections adds the connections that package direct has accepted to each frontend's total in
+// seen, for the Prometheus counters. If the kernel's count has restarted, it keeps the earlier value, so that
+// the total does not decrease.
 func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, served map[lb.Socket]lb.FrontendID) {
 	counts, err := m.direct.Connections()
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {

@@ -205,8 +205,9 @@ func (m *tableModel) markCommitted() replacedState {
 	return replaced
 }
 
-// releaseSockets drops the address references of the routes that a commit has replaced, and forgets
-// the sockets that are no longer used.
+// releaseSockets drops the address references of the routes that a commit has replaced, and forgets the
+// sockets that are no longer used. Until this call, a removed port keeps its address in the table, so that
+// its drain can take over the reference.
 func (m *tableModel) releaseSockets(committed []*socket) {
 	for _, s := range committed {
 		m.updateSocketRefs(s)

@@ -60,7 +60,9 @@ func (l *layout) pathChains() []nft.Chain {
 	return []nft.Chain{first, last}
 }
 
-// readLost returns the keys whose connections are being lost, each with the time of its last attempt.
+// readLost returns the conntrack marks whose new connections the host's firewall is dropping, each with the
+// time of its last attempt. For those, the chain before the firewall has recorded an attempt, but the chain
+// after it has no success, or only an older one.
 func (c pathCheck) readLost(conn *nl.Conn, table nft.Table) (map[mark]time.Time, error) {
 	attempted, _, err := readLastSeen(conn, table, c.attempted)
 	if err != nil {
@@ -81,7 +83,9 @@ func (c pathCheck) readLost(conn *nl.Conn, table nft.Table) (map[mark]time.Time,
 	return attempted, nil
 }
 
-// readLastSeen returns when the rules last recorded each key in s.
+// readLastSeen returns when the rules around the host's firewall last saw a new connection with each
+// conntrack mark, which it derives from the remaining lifetime of the elements of s. isFull means that s may
+// have had no room for some marks.
 func readLastSeen(conn *nl.Conn, table nft.Table, s *nft.Set) (seen map[mark]time.Time, isFull bool, err error) {
 	seen = map[mark]time.Time{}
 	now, elements := time.Now(), 0

@@ -59,8 +59,8 @@ func (m *tableModel) planFailover(s *slotTable) {
 	}
 }
 
-// retryRejected adds the frontends that could not be applied earlier to the next nftables
-// transaction.
+// retryRejected adds the frontends that could not be applied earlier to the next nftables transaction. Their
+// cause may have disappeared without a change of the configuration, for example if IP forwarding was enabled.
 func (m *tableModel) retryRejected() {
 	for id := range m.rejected {
 		if f := m.frontends[id]; f != nil {

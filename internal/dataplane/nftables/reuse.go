@@ -33,7 +33,9 @@ func (l *layout) reusedPortChain() nft.Chain {
 	}}
 }
 
-// flushReusedPorts schedules a scan for the entries whose SYN reusedPortChain has dropped.
+// flushReusedPorts unblocks the clients that reconnect from the same port after their target has failed. The
+// rules drop such a SYN, because the old conntrack entry would lead it to that target. flushReusedPorts
+// schedules a scan, which deletes the entry before the client retransmits.
 func (d *Dataplane) flushReusedPorts() {
 	var marks []mark
 	// checkDrift reports and repairs a table that cannot be read.

@@ -241,7 +241,9 @@ func (s *scan) checkDeadline(f *flow, since time.Time, drain time.Duration) {
 	s.queue.toTerminate = append(s.queue.toTerminate, f.clone())
 }
 
-// finish publishes the connection counts and cleans up completed drains.
+// finish ends a conntrack scan. It publishes the connection counts, and cleans up completed drains and the
+// marks that no connection carries any more. A request to delete stale entries (a flush) ends only after two
+// complete scans. The result decides when the next scan runs.
 func (s *scan) finish() scanResult {
 	// The scan is partial if it skipped entries or ran out of time.
 	partial := s.incompleteDump || s.result.timedOut

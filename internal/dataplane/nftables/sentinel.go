@@ -102,7 +102,9 @@ func (w *sentinelWatcher) check(inUse map[sentinel][]flow) error {
 	return errors.Join(errs...)
 }
 
-// flowsBySentinel returns the UDP flows that kube-proxy on this host has bound to a Pod.
+// flowsBySentinel returns the UDP flows that kube-proxy on this host has bound to a Pod, grouped by node port
+// and Pod. kube-proxy misses these flows when the Pod leaves its Service, so sentinelWatcher deletes them
+// instead.
 func (d *Dataplane) flowsBySentinel(host *hostList) (map[sentinel][]flow, error) {
 	filter := protocolFilter(unix.IPPROTO_UDP)
 	filter.U32(ctaMark, uint32(markBase|markDelegated))
@@ -209,6 +211,9 @@ func (s sentinel) renew(c conntrackWriter) error {
 	return s.write(c, 0, a)
 }
 
+// write creates or updates the sentinel's conntrack entry, which carries no traffic and looks like a UDP flow
+// from a node port to a Pod. kube-proxy deletes it when the Pod leaves the Service, which tells the proxy to
+// delete the real flows. a holds further attributes.
 func (s sentinel) write(c conntrackWriter, flags uint16, a nl.Attrs) error {
 	family := byte(unix.AF_INET6)
 	if s.pod.Addr().Is4() {

@@ -27,7 +27,10 @@ type silenceTracker struct {
 // silence is a period in which an entry's expiry has not moved. Every packet would move it.
 type silence struct{ since, expiry time.Time }
 
-// isDead records that a dump listed f at the time now, and reports whether the connection has ended.
+// isDead reports whether a TCP connection that conntrack still counts as open has in fact ended, so that
+// drains do not wait for it. That is so if it has unacknowledged data, and no packet has moved its expiry for
+// silenceTimeout. An idle connection has no such data. Each call records the expiry, so only a later call can
+// return true.
 func (t *silenceTracker) isDead(f *flow, now time.Time) bool {
 	if !f.unacknowledged || f.isHandshake() {
 		return false

@@ -94,8 +94,8 @@ func (all *slotTableSet) dropGroup(g *group) {
 	}
 }
 
-// countServing adds n to the reference counts in all.serving for the targets of g, except draining
-// targets.
+// countServing adds n to the number of groups in which each target of g serves, except for draining targets.
+// A target that has only moved to another group is then not reported as draining (see servesElsewhere).
 func (all *slotTableSet) countServing(g *group, n int) {
 	for i := range g.g.Targets {
 		m := &g.g.Targets[i]

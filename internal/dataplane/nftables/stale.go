@@ -10,7 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flushChangedRoutes schedules conntrack scans for the port changes that affect existing flows.
+// flushChangedRoutes schedules conntrack scans after ports were added or changed, because existing flows
+// follow their conntrack entries and ignore the new rules. The scans end the flows that began before their
+// port was served, that new source ranges exclude, or that use UDP and lead to the previous targets.
 func (d *drainTracker) flushChangedRoutes(replaced replacedState) {
 	for _, s := range replaced.sockets {
 		old, udp := replaced.routes[s], s.key.Protocol == lb.UDP
@@ -52,8 +54,9 @@ func (s *scan) queueUntranslated(conn *nl.Conn) (err error) {
 	return err
 }
 
-// isMisrouted reports whether UDP flow f, which slot table sp routed, contradicts the current
-// configuration. A flow may stay on a draining target.
+// isMisrouted reports whether UDP flow f, which slot table sp routed, contradicts the current configuration.
+// A flow may stay on a draining target. The scan deletes the entry of a misrouted flow, because a client that
+// keeps sending would otherwise never reach the current targets.
 func (m *tableModel) isMisrouted(f *flow, sp *slotTable) bool {
 	s := m.sockets[f.socket()]
 	if s == nil {
@@ -71,8 +74,9 @@ func (m *tableModel) isMisrouted(f *flow, sp *slotTable) bool {
 	return !configured || m.slotTables.health.Status(current.key.Check, a) == lb.Unhealthy && !slices.Contains(current.have, a)
 }
 
-// isForbidden reports whether the source ranges or the tenant's Permission exclude connection f.
-// c and l are the drains of its route and its target, and may be nil.
+// isForbidden reports whether the source ranges or the tenant's Permission exclude connection f. c and l are
+// the drains of its route and its target, and may be nil. The scan terminates such a connection at once, so
+// that revoked access does not last until the client disconnects.
 func (m *tableModel) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *drainingTarget) bool {
 	var front *frontend
 	if c != nil {

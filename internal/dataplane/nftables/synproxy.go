@@ -228,7 +228,9 @@ func (p *synProxy) read() (map[lb.Socket]protectedPort, error) {
 	return ports, nil
 }
 
-// portsToRenew returns the ports whose protection must start or be extended.
+// portsToRenew returns the ports that must start or continue to answer with SYN cookies. ports holds the
+// protected ones, and flooded those with many incomplete handshakes. A protected port no longer shows such
+// handshakes, so its protection is extended if it still gets far more SYNs than connections.
 func (p *synProxy) portsToRenew(ports map[lb.Socket]protectedPort, flooded []lb.Socket) []lb.Socket {
 	var renew []lb.Socket
 	for at, port := range ports {

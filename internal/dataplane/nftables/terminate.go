@@ -91,8 +91,10 @@ func (t *terminator) process(q *flowQueue, now time.Time, result *scanResult) {
 	t.writeFailureMarks(q.toMark, markTargetFailed, shouldStop)
 }
 
-// reprobe sends a second TCP segment to the target of each terminated connection after reprobeDelay,
-// so that the target's reply is answered with a reset.
+// reprobe finishes resetting idle connections that were terminated. The rules can send a reset only in
+// response to a packet, and the target's reply to the first probe may have become the client's reset. After
+// reprobeDelay, reprobe therefore provokes another reply, which is answered with a reset for the target. It
+// also records in result when the next probe is due.
 func (t *terminator) reprobe(justTerminated []flow, now time.Time, result *scanResult) {
 	for _, f := range justTerminated {
 		if f.protocol == unix.IPPROTO_TCP {

@@ -168,7 +168,8 @@ func (t *commandTransport) repeat(r *http.Request) (*http.Response, error) {
 	return nil, fmt.Errorf("%w: %w", r.Context().Err(), failure)
 }
 
-// attempt sends r once and reads the whole response. The Status is empty unless the response is an error.
+// attempt sends r once and reads the whole response. The Status is empty unless the response is an error. A
+// connection that breaks during the body thus becomes an error that repeat can retry.
 func (t *commandTransport) attempt(r *http.Request, timeout time.Duration) (*http.Response, *metav1.Status, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()

@@ -46,7 +46,8 @@ func NewProber(cfg *rest.Config) *Prober {
 	return &Prober{path: path.Join("/", prefix, "livez"), turn: make(chan struct{}, 1)}
 }
 
-// WaitWhileStarting blocks while the API server is known to be starting. It fails if ctx is done first.
+// WaitWhileStarting blocks while the API server is known to be starting after an outage, so that the requests
+// of a whole fleet do not delay its startup. It fails if ctx is done first.
 func (p *Prober) WaitWhileStarting(ctx context.Context) error {
 	started := p.started.Load()
 	if started == nil {
@@ -85,8 +86,10 @@ func (p *Prober) await(transport http.RoundTripper, r *http.Request) bool {
 	return true
 }
 
-// poll returns nil when the API server has started or startupTimeout has passed, and an error if it is
-// unreachable. The probes have the credentials of r.
+// poll requests /livez until an API server that is back after an outage has finished starting. Meanwhile,
+// WaitWhileStarting holds this process's other requests, which would delay the startup. poll returns nil when
+// the API server has started or startupTimeout has passed, and an error if it is unreachable. The probes have
+// the credentials of r.
 func (p *Prober) poll(transport http.RoundTripper, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), startupTimeout)
 	defer cancel()

@@ -52,8 +52,9 @@ func isTemporaryStatus(status int) bool {
 	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }
 
-// Do repeats an idempotent step while it fails with a temporary error or a conflict, until ctx is
-// done. It returns the last result.
+// Do repeats an idempotent step while it fails with a temporary error or a conflict, until ctx is done. It
+// returns the last result. It is for steps that no work queue runs again, such as a Helm hook or the drain of
+// a terminating proxy.
 func Do(ctx context.Context, step func() error) error {
 	for retries := 0; ; retries++ {
 		err := step()

@@ -73,8 +73,8 @@ func IsTrue(list []metav1.Condition, conditionType string, generation int64) boo
 	return c != nil && c.Status == metav1.ConditionTrue
 }
 
-// AddressRequestRejected reports whether the hub cannot allocate at least one address that l
-// requests.
+// AddressRequestRejected reports whether the hub cannot allocate at least one address that l requests. The
+// agent then stops carrying that request over from the hub's copy of the LoadBalancer.
 func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
 	refused := func(kind string, status metav1.ConditionStatus) bool {
 		c := Current(l.Status.Conditions, kind, l.Generation)

@@ -35,8 +35,9 @@ func SetHealth(observedGeneration *int64, list *[]metav1.Condition, primary *met
 	}
 }
 
-// healthConditionFor returns Reconciling, Stalled or "". A missing reference does not stall an object,
-// because GitOps tools apply objects in any order, and give up on a stalled one.
+// healthConditionFor chooses the condition from which Helm and Flux learn that an object does not work:
+// Reconciling if waiting may help, Stalled if a user must act, or "" if none is needed. A missing reference
+// does not stall an object, because GitOps tools apply objects in any order, and give up on a stalled one.
 func healthConditionFor(primary metav1.Condition, list []metav1.Condition) string {
 	switch {
 	case primary.Status == metav1.ConditionTrue:

@@ -43,7 +43,9 @@ type unknownField struct {
 	value      any
 }
 
-// removeUnknown removes the fields for which goType has no place from a value, and returns them.
+// removeUnknown removes the fields for which goType has no place from a value, and returns them. They come
+// from another release of Gateway API. A typed client would drop them silently although they may restrict
+// access, so the caller records their paths.
 func removeUnknown(at unknownField, goType reflect.Type) (removed []unknownField) {
 	switch goType.Kind() {
 	case reflect.Pointer:

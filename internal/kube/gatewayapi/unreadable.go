@@ -40,8 +40,10 @@ func (k kind) fits(o any) bool {
 	return err == nil && utiljson.Unmarshal(encoded, reflect.New(k.goType).Interface()) == nil
 }
 
-// makeReadable changes the values of o that do not fit the Go type. Other controllers write parts of the
-// status, so a value there is replaced and does not count against the object.
+// makeReadable removes the values of a Gateway API object that do not fit its Go type, because one such value
+// would fail a whole list or watch. It records a removal in an annotation, so that the object is refused.
+// Other controllers write parts of the status, so a value there is replaced and does not count against the
+// object.
 func (k kind) makeReadable(o object) {
 	if k.fits(o) {
 		return

@@ -18,7 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Read returns at least one range, or an error. In a cluster without ServiceCIDRs, it needs the
+// Read returns the ranges from which a cluster allocates ClusterIPs, so that callers can keep them from being
+// used as targets. It returns at least one range, or an error. In a cluster without ServiceCIDRs, it needs the
 // permission to create Services in Fairlead's namespace, but creates none.
 func Read(ctx context.Context, reader client.Reader, writer client.Writer) ([]netip.Prefix, error) {
 	cidrs, err := listServiceCIDRs(ctx, reader)
@@ -69,8 +70,9 @@ func listServiceCIDRs(ctx context.Context, reader client.Reader) ([]string, erro
 
 func isUnserved(err error) bool { return apierrors.IsNotFound(err) || meta.IsNoMatchError(err) }
 
-// probeAllocator requests a multicast ClusterIP of each family. The text of the refusal is the only
-// place where these API servers publish their ranges. It precedes validating admission and quotas.
+// probeAllocator finds the Service network of a cluster that has no ServiceCIDR objects. In a dry run, it
+// requests a multicast ClusterIP of each family, and reads the valid range from the refusal. That text is the
+// only place where these API servers publish their ranges. It precedes validating admission and quotas.
 func probeAllocator(ctx context.Context, writer client.Writer) ([]string, error) {
 	var cidrs []string
 	for _, address := range []string{"224.0.0.1", "ff02::1"} {

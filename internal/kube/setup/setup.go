@@ -103,8 +103,9 @@ func (b barrier) WaitForSync(ctx context.Context) error {
 
 const pausedInterval = 5 * time.Second
 
-// Pausable wraps r so that it does not run while the manager is paused. If skipped is not nil, the
-// wrapper calls it for each object that was not reconciled.
+// Pausable wraps r so that it does not run while m.Paused returns true, and requeues the request instead. The
+// Cluster API controllers use it. If skipped is not nil, the wrapper calls it for each object that was not
+// reconciled.
 func (m *Manager) Pausable(r reconcile.Reconciler, skipped func(types.NamespacedName)) reconcile.Reconciler {
 	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 		if m.Paused == nil || !m.Paused() {

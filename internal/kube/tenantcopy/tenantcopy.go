@@ -44,7 +44,8 @@ func Encode(t *v1alpha1.Tenant, hubUID string) (*corev1.ConfigMap, error) {
 	}, nil
 }
 
-// trim omits the status that changes with each Service, or that describes other Tenants.
+// trim returns the part of a Tenant that the manager publishes to its agent in a ConfigMap. It omits the
+// status that changes with each Service, or that describes other Tenants.
 func trim(t *v1alpha1.Tenant) *v1alpha1.Tenant {
 	trimmed := &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: t.Name, UID: t.UID, Generation: t.Generation},

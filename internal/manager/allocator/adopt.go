@@ -47,9 +47,10 @@ func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim
 	return ipam.Adoption{}, fmt.Errorf("rebuilding Address %s from proxy reports: %w", name, errTooManyConflicts)
 }
 
-// peers classifies the proxies that have not reported a conflicting use of the named Address, by
-// whether they are known to serve the address as the Address object specifies. The caller must hold
-// k.mu.
+// peers supports Adopt after a hub restore, when the proxies in claims report a use of an address that may
+// contradict its Address object. It classifies the other proxies by whether they are known to serve the
+// address as the object specifies. Package ipam uses the result to decide whether the reports override the
+// object. The caller must hold k.mu.
 func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*proxystate.Proxy) ipam.Peers {
 	var out ipam.Peers
 	r := k.objects[name]
@@ -101,7 +102,9 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*proxystat
 	return out
 }
 
-// setAdoptedFrom records on an Address which proxies' reports it was rebuilt from.
+// setAdoptedFrom records on an Address which proxies' reports it was rebuilt from. This happens after a hub
+// restore. If another proxy later contradicts the Address, Allocator.peers reads the annotation to find the
+// proxies that the Address is based on.
 func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	names := map[string]struct{}{}
 	for _, c := range claims {
@@ -113,8 +116,9 @@ func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	a.Annotations[annotationAdopted] = strings.Join(slices.Sorted(maps.Keys(names)), ",")
 }
 
-// updateConflict records whether proxies disagree about which LoadBalancer uses an Address. The
-// caller must hold k.mu.
+// updateConflict records whether proxies disagree, after a hub restore, about which LoadBalancer uses an
+// Address. The AddressPool's Degraded condition shows the conflict to the administrator. The caller must hold
+// k.mu.
 func (k *Allocator) updateConflict(name string, d ipam.Adoption) {
 	before := k.conflicts[name]
 	if slices.Equal(before.Proxies, d.Conflicting) {

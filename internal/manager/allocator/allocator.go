@@ -143,7 +143,9 @@ func (k *Allocator) unlockAndNotify() {
 	}
 }
 
-// put stores an entry in the index and marks the affected pools and namespaces as changed.
+// put stores an Address's entry in the in-memory index, without writing the object. It marks the affected
+// pools and namespaces for a status update, and sets k.dirty if the requests that wait for an address must be
+// retried. The caller must hold k.mu.
 func (k *Allocator) put(e ipam.Entry) {
 	old, had := k.allocations.Get(e.Name)
 	if had {
@@ -213,7 +215,9 @@ func (k *Allocator) retryWaiters() {
 	}
 }
 
-// reserve applies an allocation decision in memory and records which Addresses need to be written.
+// reserve applies an allocation decision in memory, so that concurrent requests cannot choose the same
+// addresses, and records which Addresses need to be written. It does not create a reservation for a former
+// holder, as Reserve does.
 func (k *Allocator) reserve(d ipam.Decision, n ipam.Request) {
 	for _, s := range d.Steps {
 		if s.Action != ipam.Keep {
@@ -384,7 +388,8 @@ func (k *Allocator) Get(name string) (Address, bool) {
 	return Address{}, false
 }
 
-// AddressesAt returns the observed Addresses of an IP address or of its ports, sorted by name.
+// AddressesAt returns the observed Addresses of an IP address or of its ports, sorted by name. An IP address
+// has several if its pool allocates single ports. The externallb controller serves them all with one Service.
 func (k *Allocator) AddressesAt(a netip.Addr) (addresses []Address) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

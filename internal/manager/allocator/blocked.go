@@ -38,8 +38,9 @@ func (b *blockedReleases) set(name string, next blockedRelease) {
 	}
 }
 
-// count adds delta to the count of each of a release's proxies in each of its scopes, and removes the
-// counts that reach zero.
+// count maintains the index from which status messages name the unreachable proxies that block the release of
+// addresses. It adds delta to the count of each of a release's proxies in each of its scopes (the Address,
+// its AddressPool and its holders' namespaces), and removes the counts that reach zero.
 func (b *blockedReleases) count(release blockedRelease, delta int) {
 	for _, scope := range release.scopes {
 		if b.counts[scope] == nil {

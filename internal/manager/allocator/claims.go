@@ -16,8 +16,9 @@ func Claims(p *proxystate.Proxy) []ipam.Claim {
 	return out
 }
 
-// claimsIn returns the claims in a proxy's report for one namespace. The report for the system namespace
-// can also carry claims of other namespaces, in OrphanedAddressClaims.
+// claimsIn returns the claims in a proxy's report for one namespace. A claim says that the proxy still serves
+// an address for a LoadBalancer, so that the manager can recreate the Address after a hub restore. The report
+// for the system namespace can also carry claims of other namespaces, in OrphanedAddressClaims.
 func claimsIn(p *proxystate.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
 	add := func(namespace string, s v1alpha1.AddressClaim) {

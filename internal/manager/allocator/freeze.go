@@ -70,7 +70,9 @@ func (k *Allocator) frozen() map[string]diagnostic.Problem {
 	return out
 }
 
-// proxiesByPool maps each AddressPool to the proxies that may serve its addresses.
+// proxiesByPool maps each AddressPool to the proxies that may serve its addresses. Callers pass proxies that
+// may be out of sync after a hub restore, to find the pools in which allocation must pause. An unreachable
+// proxy does not count for a pool whose policy is to ignore such proxies.
 func (k *Allocator) proxiesByPool(proxies []*proxystate.Proxy) map[string][]*proxystate.Proxy {
 	out := map[string][]*proxystate.Proxy{}
 	for _, p := range proxies {

@@ -76,7 +76,8 @@ func (t *NodeTracker) ForgetGroup(g *v1alpha1.TargetGroup) {
 }
 
 // update applies edit to the objects of a namespace. If edit reports that their addresses may have changed,
-// update passes the namespace's addresses to the allocator.
+// update passes the namespace's addresses to the allocator. The allocator then skips these addresses of Nodes
+// and Machines, in case an AddressPool includes them.
 func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -97,9 +98,10 @@ func (t *NodeTracker) update(namespace string, edit func(*namespaceNodes) bool) 
 	t.allocator.SetOccupied("the Nodes or Machines of namespace "+namespace, n.hosts(namespace))
 }
 
-// hosts returns the addresses of the namespace's Nodes and Machines. The namespace's users could list false
-// addresses to exhaust a pool, so addresses that cannot be trusted are returned as Claimed. Each pool skips
-// only a limited number of those.
+// hosts returns the addresses of the namespace's Nodes and Machines, which the allocator must not give to
+// LoadBalancers even if an AddressPool includes them. The namespace's users could list false addresses to
+// exhaust a pool, so addresses that cannot be trusted are returned as Claimed. Each pool skips only a limited
+// number of those.
 func (n *namespaceNodes) hosts(namespace string) ipam.Hosts {
 	if tenant := tenancy.TenantOf(namespace, maps.Values(n.tenants)); tenant != nil {
 		trusted, claimed := translate.NodeAddresses(tenant, maps.Values(n.groups))

@@ -104,8 +104,10 @@ func (k *Allocator) LoadReservations(pool string, reserved []v1alpha1.ReservedAd
 	k.ExpireReservations(pool, now())
 }
 
-// reservationsOnAddresses returns the unexpired reservations that are recorded in annotationReservedUntil
-// on a pool's Addresses but are not in memory yet, oldest first.
+// reservationsOnAddresses returns the unexpired reservations that are recorded in annotationReservedUntil on
+// a pool's Addresses but are not in memory yet, oldest first. The previous manager may have stopped after it
+// began a release, but before it saved the reservation in the pool's status. The former holder could
+// otherwise lose its address.
 func (k *Allocator) reservationsOnAddresses(pool string) (out []ipam.Reservation) {
 	releasing := k.ReleasingInPool(pool)
 	k.mu.Lock()

@@ -52,7 +52,8 @@ func (k *Allocator) SupplyStatusOf(pool string) *ipam.SupplyStatus {
 	return k.allocations.SupplyStatusOf(pool)
 }
 
-// DemandOf returns what the queued requests need from the IPAM provider of a pool.
+// DemandOf returns what the queued requests need from the IPAM provider of a pool. The ipamclaim controller
+// creates and deletes Cluster API IPAddressClaims to match the result.
 func (k *Allocator) DemandOf(pool string) ipam.Demand {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -20,8 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// rejectionOfAllPorts returns the problem that prevents every port from being served, or false if
-// at least one port is valid.
+// rejectionOfAllPorts returns the problem that prevents every port from being served, or false if at least
+// one port is valid. If no port is valid, the whole LoadBalancer counts as rejected: its Accepted condition
+// is False, and the proxy backend allocates no new address for it.
 func rejectionOfAllPorts(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool) {
 	if p, ok := translate.Rejection(problems); ok {
 		return p, true

@@ -147,7 +147,8 @@ func tenantsByHostname(
 // subdomainsOfClasses returns the hostnames that lie in the spec.ingress.domain of a class, without that
 // domain. For the domain example.com, app.prod.example.com becomes app.prod. If a wildcard such as
 // *.example.com covers a whole domain, and thus the generated names of all Tenants, it returns only
-// coversDomain.
+// coversDomain. Tenants are indexed by their generated names without the domain, so the caller looks them up
+// with the result.
 func subdomainsOfClasses(hostnames []string, classes iter.Seq[*v1alpha1.LoadBalancerClass]) (subdomains []string, coversDomain bool) {
 	for class := range classes {
 		if class.Spec.Ingress == nil || class.Spec.Ingress.Domain == "" {

@@ -92,7 +92,9 @@ func (s reportStore) Bookmark(version string) error {
 
 func (reportStore) Resync() error { return nil }
 
-// advance records that all reports up to version were received. The caller must hold f.mu.
+// advance records that all reports up to version were received. The caller must hold f.mu. A proxy's reports
+// count as current only once this version reaches the one in its Proxy status. Before that, an exception may
+// still be on its way.
 func (f *Tracker) advance(version string) {
 	v, err := proxystate.ParseVersion(version)
 	if err != nil || v <= f.reportVersion {
@@ -147,7 +149,8 @@ func (f *Tracker) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	f.notify()
 }
 
-// differing returns the keys whose entries differ between two lists.
+// differing returns the keys whose entries differ between two lists. The Tracker compares two versions of a
+// ProxyReport with it, so that only the objects whose entries changed are reconciled.
 func differing[E comparable](a, b []E, key func(E) string) []string {
 	if slices.Equal(a, b) {
 		return nil

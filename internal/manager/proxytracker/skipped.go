@@ -60,8 +60,10 @@ func (c *skippedChange) wasSkipped(p *proxystate.Proxy) bool {
 	return p.Unverified() && c.HasWarning
 }
 
-// update recomputes which of the pool's proxies were skipped, and reports whether c.exposed has changed. A
-// proxy that becomes reachable again stays in the lists until it has applied the change.
+// update recomputes which of the pool's proxies were skipped: the manager reported a change as applied
+// without waiting for them, because they were unreachable. It reports whether c.exposed, the skipped proxies
+// that may still serve clients with the earlier version, has changed. A proxy that becomes reachable again
+// stays in the lists until it has applied the change.
 func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	var lacking, exposed []string
 	c.hasUnverifiedProxy = false
@@ -87,8 +89,10 @@ func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
 	return changed
 }
 
-// Warnings returns a warning if a skipped proxy may serve clients without version v of an object. It tracks
-// the object until no such proxy remains, so that Changed can report when the warning changes.
+// Warnings returns a warning for an object's Degraded condition if a skipped proxy may serve clients without
+// version v of the object, for example without a new allow list. A proxy is skipped if Programmed did not
+// wait for it because it was unreachable. Warnings tracks the object until no such proxy remains, so that
+// Changed can report when the warning changes.
 func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []proxystate.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,8 +117,8 @@ func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []pr
 	return []proxystate.Problem{proxystate.NotInForce(c.exposed)}
 }
 
-// Changed returns the tracked objects whose warning is different after a Change. The caller should update
-// their status.
+// Changed returns the tracked objects for which a Change alters the warning about unreachable proxies that
+// may still serve an earlier version. The caller should update their status.
 func (s *Skipped) Changed(t *Tracker, change Change) (keys []types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

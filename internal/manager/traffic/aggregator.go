@@ -136,8 +136,8 @@ func (a *Aggregator) isNewest(session *stream.Session) bool {
 	return a.sessions[session.Request.Proxy] == session
 }
 
-// sendDemands sends the demand to a proxy, and sends it again whenever it changes, at most once per
-// demandInterval.
+// sendDemands tells a proxy what the current readers need from it: live rates, and which access logs. It
+// sends that demand again whenever it changes, at most once per demandInterval.
 func (a *Aggregator) sendDemands(ctx context.Context, session *stream.Session) error {
 	changed := make(chan struct{}, 1)
 	a.locked(func() { a.proxies.Insert(changed) })

@@ -81,8 +81,9 @@ func (a *Aggregator) takeIncreases(ctx context.Context, reader *counterReader) *
 	return increases
 }
 
-// missingProxies returns the sorted names of the proxies that had traffic for a tenant, or for any
-// tenant if it is "", and have stopped reporting.
+// missingProxies returns the sorted names of the proxies that had traffic for a tenant, or for any tenant if
+// it is "", and have stopped reporting. Readers of counters, rates and access logs learn from this that their
+// data is incomplete.
 func (a *Aggregator) missingProxies(tenant string) []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -108,7 +108,9 @@ func (s *source) update(samples []telemetry.Sample, now time.Time) amounts {
 	return increases
 }
 
-// seriesFor returns a stored or new series, or nil if that would exceed a limit.
+// seriesFor returns a stored or new series, or nil if that would exceed a limit. A series is one set of
+// traffic counters that a proxy reports. The limits bound the memory that one proxy, or one tenant's objects,
+// can use in the manager.
 func (s *source) seriesFor(id telemetry.Series) *series {
 	tenant := id.Object.Namespace
 	if stored := s.tenants[tenant][id]; stored != nil {
@@ -143,9 +145,10 @@ func (s *source) recentLength() (total time.Duration) {
 	return total
 }
 
-// release removes the given duration's share of the traffic from the backlog, and returns it. For example,
-// 1s of a 4s backlog is a quarter of each counter. A backlog longer than twice the retention is released at
-// once.
+// release removes the given duration's share of the traffic from the backlog, and returns it. For example, 1s
+// of a 4s backlog is a quarter of each counter. A backlog longer than twice the retention is released at
+// once. After a gap in a proxy's reports, this spreads the missed traffic over several reports, so that it
+// does not look like a spike in the tenants' metrics.
 func (s *source) release(length time.Duration) amounts {
 	if length >= s.backlog.length || s.backlog.length > 2*retention {
 		released := s.backlog.traffic

@@ -231,7 +231,9 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	return f
 }
 
-// addUnlisted adds the cost of route.Unlisted, which the Routes of a LoadBalancer share.
+// addUnlisted adds the cost of a Route's default backend and certificate for hostnames that no Route lists.
+// The Routes of a LoadBalancer share them, so the cost is recorded as reservations, which are charged only
+// once.
 func (m *measurer) addUnlisted(f *footprint, route *lb.Route, ports Ports) {
 	v := route.Unlisted
 	if v == nil {
@@ -314,7 +316,9 @@ func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, por
 // countsLabels reports whether each step of v checks the Host header with an expression.
 func countsLabels(v *lb.VirtualHost) bool { return lb.IsWildcard(v.Name) && v.Depth == lb.OneLabel }
 
-// loads returns the cost of one copy of the rules of v, and of the denials that an alias gets for them.
+// loads estimates Envoy's memory and matching time for one copy of the rules of v, with their guards. denials
+// is the cost of refusing the restricted rules on an alias, a second hostname that repeats another Route's
+// rules for v.
 func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 	var perStep cost
 	if countsLabels(v) {

@@ -51,7 +51,9 @@ func growthOf(rule *lb.Rule, requestBytes int64) int64 {
 	return largest
 }
 
-// ExtraRequests returns how many further requests each request of a rule counts as, because of its Growth.
+// ExtraRequests returns how many further requests each request of a rule counts as in the data plane's limits.
+// A rule that copies many headers, or mirrors its requests, needs more of Envoy's memory for each (see
+// Growth).
 func ExtraRequests(rule *lb.Rule) int {
 	const bytesPerRequest = 24 << 10
 
@@ -220,7 +222,8 @@ func (r *request) rewrite(rule *lb.Rule) int64 {
 	return added + length(rule.RewriteHostname)
 }
 
-// groupReferences counts $1 to $9. It runs for every rule, so it does not allocate.
+// groupReferences counts $1 to $9. It runs for every rule, so it does not allocate. Each reference in a
+// rewritten path can repeat the whole path of a request.
 func groupReferences(path string) (count int) {
 	for i := 1; i < len(path); i++ {
 		if path[i-1] == '$' && '1' <= path[i] && path[i] <= '9' {

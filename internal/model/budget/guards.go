@@ -134,8 +134,9 @@ func (m *measurer) guardExpression(text string) expression {
 	return e
 }
 
-// spellingExpression analyzes a guard with plain slashes and extrapolates, because the whole DFA takes too
-// long to construct.
+// spellingExpression estimates Envoy's memory and matching time for a guard that matches the other spellings
+// of a restricted path. Building the whole automaton (DFA) takes too long, so it analyzes the guard with plain
+// slashes and extrapolates from their number.
 func (m *measurer) spellingExpression(text string) expression {
 	if m.stopped || m.guardSteps > maxAnalyzedBytes {
 		return largeExpression(regex.MaxProgramSize)

@@ -143,7 +143,8 @@ type unprotectedHosts struct {
 	owners map[hostKey]string
 }
 
-// ownersOf returns the first owner of each host.
+// ownersOf returns the first lb.VirtualHost.Owner of each host. A host inherits rules only from hosts with the
+// same owner, so a rejected Route's restrictions need not close the hosts of other owners.
 func ownersOf(entries []*entry) map[hostKey]string {
 	owners := map[hostKey]string{}
 	for _, e := range entries {
@@ -171,7 +172,9 @@ func (u unprotectedHosts) add(r refusal, tr *tracker) {
 	}
 }
 
-// overlap returns the name of a Route with an unprotected host that shares requests with key, or "".
+// overlap returns the name of a Route with an unprotected host that shares requests with key, or "". A host is
+// unprotected if its Route exceeds the budget, and not even the rules that refuse its restricted requests fit.
+// The host key must then refuse all requests, or it would serve those to everyone.
 func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.ListenerID) string {
 	for ancestor := range key.lineage() {
 		// Other hosts inherit the rules without a hostname only on a listener.
@@ -184,8 +187,9 @@ func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.Listene
 	return u.patterns[key]
 }
 
-// refuseIn returns the verdict for an admitted Route. Its hosts refuse all requests if they could get
-// those of an unprotected host.
+// refuseIn returns the verdict for an admitted Route. Its hosts refuse all requests if they could get those of
+// an unprotected host: a restricted host of a rejected Route, for which not even refusing rules fit in the
+// budget.
 func (u unprotectedHosts) refuseIn(route *lb.Route) Verdict {
 	out := *route
 	out.Hosts = slices.Clone(route.Hosts)

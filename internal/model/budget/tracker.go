@@ -236,7 +236,9 @@ func (tr *tracker) declare(key hostKey, host *hostFootprint, sign int) {
 	}
 }
 
-// affectedBy returns the hosts whose merged cost depends on f.
+// affectedBy returns the hosts whose cost must be computed again when a Route with footprint f is added or
+// removed: its own hosts, those that inherit rules from its wildcards, and the second hostnames (aliases) that
+// must refuse its restricted paths.
 func (tr *tracker) affectedBy(f *footprint) map[hostKey]bool {
 	sources := map[hostKey]bool{}
 	affected := map[hostKey]bool{}

@@ -108,8 +108,9 @@ func (l *Allocations) conflictsInGranularity(w Key) bool {
 	return whole
 }
 
-// mergeClaims adds the ports that proxies report serving to each LoadBalancer's recorded ports. If
-// the total would exceed MaxPorts, only the reported ports are kept and replaced is true.
+// mergeClaims rebuilds the holders of an Address after a hub restore. It adds the ports that proxies report
+// serving (claims) to each LoadBalancer's recorded ports in left. If the total would exceed MaxPorts, only the
+// reported ports are kept and replaced is true.
 func mergeClaims(left []Holder, claims []Claim) (holders []Holder, replaced bool) {
 	e := Entry{Holders: left}
 	for ref, ports := range claimedPorts(claims) {
@@ -172,8 +173,9 @@ func equalHolders(a, b Holder) bool {
 	return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) && a.Settings.equal(b.Settings)
 }
 
-// conflictingProxies returns the proxies that disagree about how an address is used, or that
-// together report more than MaxPorts ports for one LoadBalancer.
+// conflictingProxies returns the proxies that disagree about how an address is used, or that together report
+// more than MaxPorts ports for one LoadBalancer. After a hub restore, Adopt does not rebuild an Address from
+// such reports.
 func conflictingProxies(claims []Claim) []string {
 	for i, a := range claims {
 		for _, b := range claims[:i] {

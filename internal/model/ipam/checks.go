@@ -77,7 +77,9 @@ func takeOverOnlyProblem(pool *poolState) *diagnostic.Problem {
 			"Select another pool, or remove the request for this pool.", pool.Name)
 }
 
-// checkAutomatic returns a problem if the pool's addresses may be in use although they look free.
+// checkAutomatic returns a problem if Fairlead must not choose an address of the pool by itself, because
+// addresses that look free may be in use. That is the case while another load balancer assigns them
+// (spec.takeOverOnly), and during a migration or restore (spec.restoring).
 func checkAutomatic(pool *poolState) *diagnostic.Problem {
 	if pool.TakeOverOnly {
 		return takeOverOnlyProblem(pool)

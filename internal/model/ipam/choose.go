@@ -132,8 +132,9 @@ func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diagnostic.Problem)
 	return s, problem
 }
 
-// preferred returns the best of the LoadBalancer's addresses, and the oldest among equals. An address of
-// its own proxies comes first, because a compromised proxy of another pool can claim one in its name.
+// preferred returns the best of the LoadBalancer's addresses, and the oldest among equals. An address of its
+// own proxies comes first, because a compromised proxy of another pool can claim one in its name. The
+// LoadBalancer keeps that one if it holds several in an IP family.
 func (c *chooser) preferred(allocated []Entry) Entry {
 	placed := slices.DeleteFunc(slices.Clone(allocated), c.isMisplaced)
 	if len(placed) == 0 {

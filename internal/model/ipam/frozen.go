@@ -33,9 +33,9 @@ func (l *Allocations) RestoringPools() []string {
 	return out
 }
 
-// PoolOf returns the name of the AddressPool whose ranges contain w. If w is a port on the proxy
-// hosts' own addresses, several pools can match. PoolOf then prefers those whose port range
-// contains the port, and returns the first by name.
+// PoolOf returns the name of the AddressPool whose ranges contain w, so that an Address can be rebuilt from
+// the proxies' reports after a hub restore. If w is a port on the proxy hosts' own addresses, several pools
+// can match. PoolOf then prefers those whose port range contains the port, and returns the first by name.
 func (l *Allocations) PoolOf(w Key) (string, bool) {
 	if w.Hosts == "" {
 		p, _, _ := l.poolAt(w.Address)

@@ -160,7 +160,9 @@ func (l *Allocations) NATs() map[string]NAT {
 	return out
 }
 
-// HoldersWithChangedNAT returns the LoadBalancers whose NAT differs from an earlier result of [Allocations.NATs].
+// HoldersWithChangedNAT returns the LoadBalancers whose NAT differs from an earlier result of
+// [Allocations.NATs]. After a pool's mapping to public addresses is edited, the manager reconciles them to
+// publish the new addresses.
 func (l *Allocations) HoldersWithChangedNAT(before map[string]NAT) (out []Ref) {
 	for _, e := range l.entries {
 		was, is := before[e.Pool], l.NATOf(e.Pool)

@@ -72,8 +72,10 @@ func (l *Allocations) SetOccupied(occupant string, hosts Hosts) (changedPools []
 	return changedPools
 }
 
-// countOccupied adds hosts to p.occupied if sign is 1, and removes them if sign is -1. It reports whether
-// the pool has any of them.
+// countOccupied records that a group of hosts, such as a cluster's Nodes, has addresses in the pool, which
+// must then not be allocated. It adds them if sign is 1, and removes them if sign is -1. Addresses that a
+// tenant only claims count up to a limit, so that it cannot block the pool. It reports whether the pool
+// contains any of them.
 func (p *poolState) countOccupied(occupant string, hosts Hosts, sign int) (found bool) {
 	trusted, claimed := p.inRanges(hosts.Trusted), p.inRanges(hosts.Claimed)
 	accepted := len(claimed)
@@ -116,7 +118,8 @@ func (l *Allocations) isOccupied(pool *poolState, a netip.Addr) bool {
 	return pool != nil && len(pool.occupied[a]) > 0 && !l.isHeld(a)
 }
 
-// occupancy counts the addresses that would be free if no host had them, and returns their occupants in order.
+// occupancy counts the pool's unallocated addresses that belong to Nodes, Machines, proxies or gateways, and
+// returns the sorted descriptions of those hosts. CountsOf subtracts them from the free addresses.
 func (l *Allocations) occupancy(pool *poolState) (count int64, occupants []string) {
 	all := map[string]struct{}{}
 	for a, names := range pool.occupied {

@@ -34,8 +34,9 @@ func (s Settings) admits(o Settings) bool {
 // sharingGroup is a sharing key within a hub namespace.
 type sharingGroup struct{ namespace, key string }
 
-// storeSettings updates the steps to record the request's settings. An address that has yet to be
-// replaced keeps its old class, so that the replacement is retried.
+// storeSettings updates the steps so that each Address records the LoadBalancer's class, Service namespace and
+// sharing settings, on which later decisions depend. An address that has yet to be replaced after a change of
+// class keeps its old class, so that the replacement is retried.
 func (c *chooser) storeSettings(steps []Step) {
 	for i := range steps {
 		s, want := &steps[i], c.Settings
@@ -68,8 +69,9 @@ func (c *chooser) isMisplaced(e Entry) bool {
 	return (classChanged || c.PoolsRequested) && !slices.Contains(c.Pools, e.Pool) || classChanged && e.ProxyPool != c.ProxyPool
 }
 
-// tryPublished allocates the address that clients already use. It returns nil, nil if there is none
-// in the current IP family.
+// tryPublished allocates the address that clients already use for a LoadBalancer that holds none, for example
+// after a migration from another load balancer. If that fails, it explains why the address cannot be kept. It
+// returns nil, nil if there is no such address in the current IP family.
 func (c *chooser) tryPublished() (steps []Step, problem *diagnostic.Problem) {
 	for _, a := range c.Published {
 		if !c.family.Has(a) {
@@ -155,8 +157,9 @@ func (c *chooser) allocateAny() ([]Step, *diagnostic.Problem) {
 	return c.allocateNew()
 }
 
-// firstFree returns the lowest free address that the request does not exclude. It returns a
-// reserved one only if there is no other.
+// firstFree chooses the address of a pool for a request that names none: the lowest free one that the request
+// does not exclude. It returns one that is reserved for a former holder only if there is no other. Suspects,
+// the addresses that another host has seemed to use, are tried only in a second search (forAny).
 func (c *chooser) firstFree(pool *poolState, a *rangeAllocator) (netip.Addr, bool) {
 	inUse := func(at netip.Addr) bool { return c.isHeld(at) || c.isOccupied(pool, at) }
 	usable := func(at netip.Addr) bool {

@@ -129,7 +129,8 @@ func (l *Allocations) HasExternalLoadBalancer(pool string) bool {
 	return l.pools[pool] != nil && l.pools[pool].ExternalLoadBalancer
 }
 
-// LeaseHolders returns the LoadBalancers whose addresses come from DHCP.
+// LeaseHolders returns the LoadBalancers whose addresses come from DHCP. The manager reconciles them whenever
+// the pools change, because an address that has lost its lease must be replaced.
 func (l *Allocations) LeaseHolders() (out []Ref) {
 	for _, e := range l.entries {
 		if l.IsLeased(e.Pool) {

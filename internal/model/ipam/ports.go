@@ -28,8 +28,8 @@ func (l *Allocations) HostPools() []string {
 	return out
 }
 
-// HostPortHolders returns each LoadBalancer that has a port allocated on the host IP addresses of a
-// proxy pool, without duplicates.
+// HostPortHolders returns each LoadBalancer that has a port allocated on the host IP addresses of a proxy
+// pool, without duplicates. The manager reconciles them when the addresses of those hosts change.
 func (l *Allocations) HostPortHolders(proxyPool string) []Ref {
 	seen := map[Ref]struct{}{}
 	for w, name := range l.byPort {
@@ -42,8 +42,8 @@ func (l *Allocations) HostPortHolders(proxyPool string) []Ref {
 	return slices.Collect(maps.Keys(seen))
 }
 
-// HoldersIn returns the LoadBalancers that have an address that a proxy pool serves. The result can
-// contain duplicates.
+// HoldersIn returns the LoadBalancers that have an address that a proxy pool serves. The result can contain
+// duplicates. The manager refreshes their status when the proxies that announce addresses change.
 func (l *Allocations) HoldersIn(proxyPool string) (out []Ref) {
 	for _, e := range l.entries {
 		if e.ProxyPool == proxyPool {

@@ -34,7 +34,9 @@ func (l *Allocations) indexPublic(e Entry, sign int) {
 	}
 }
 
-// DesiredPublic returns e.Public, updated to the NAT of its pool.
+// DesiredPublic returns the value for an Address's spec.public: the addresses that clients connect to if a
+// one-to-one NAT is in front of its pool. It returns e.Public unchanged if an external load balancer supplies
+// them, or if the pool is missing or its NAT is invalid.
 func (l *Allocations) DesiredPublic(e Entry) []v1alpha1.PublicAddress {
 	p := l.pools[e.Pool]
 	if p == nil || p.NAT.Invalid || p.ExternalLoadBalancer || e.External != nil {
@@ -49,7 +51,9 @@ func (l *Allocations) DesiredPublic(e Entry) []v1alpha1.PublicAddress {
 	return nil
 }
 
-// publicHosts returns the public addresses of the proxy hosts that serve e, which proxies refuse as targets.
+// publicHosts returns the public side of the NAT for e, a port that is allocated on the proxy hosts' own
+// addresses. Proxies refuse those public addresses as targets, because the traffic would enter a load balancer
+// again.
 func (l *Allocations) publicHosts(e Entry, nat NAT) (out []v1alpha1.PublicAddress) {
 	if !nat.Translates(e.Address) {
 		return nil
@@ -68,7 +72,8 @@ func (l *Allocations) publicHosts(e Entry, nat NAT) (out []v1alpha1.PublicAddres
 	return out[:min(len(out), maxPublicAddresses)]
 }
 
-// storeNAT updates the steps to record the NAT of their pools.
+// storeNAT updates the steps so that each Address records the public address to which its pool's one-to-one
+// NAT maps it. A changed mapping turns a Keep step into an Update.
 func (c *chooser) storeNAT(steps []Step) {
 	for i := range steps {
 		s := &steps[i]
@@ -84,6 +89,7 @@ func (c *chooser) storeNAT(steps []Step) {
 }
 
 // Resolve replaces the public addresses in a request with the addresses that the pools allocate for them.
+// Behind NAT or an external load balancer, users know only the public addresses, and so request those.
 func (l *Allocations) Resolve(n Request) Request {
 	resolved := n
 	resolved.Addresses, resolved.Published = nil, nil
@@ -110,7 +116,9 @@ func (l *Allocations) Resolve(n Request) Request {
 	return resolved
 }
 
-// privateOf returns the address behind a in the request's pools and allocations, or else a.
+// privateOf translates a public address that request n names to the internal address behind it, which is the
+// one that a pool allocates. It tries the NAT of the request's pools, then the LoadBalancer's own allocations,
+// and then others in those pools. It returns a if none of them translates it.
 func (l *Allocations) privateOf(n Request, a netip.Addr) netip.Addr {
 	if private := l.behindNAT(n.Pools, a); private != a {
 		return private

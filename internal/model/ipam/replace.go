@@ -44,7 +44,9 @@ func (c *chooser) allocateNew() ([]Step, *diagnostic.Problem) {
 	return c.allocateLowest()
 }
 
-// lowestSuspect returns the lowest suspect address in the allocator's ranges that is usable.
+// lowestSuspect returns the lowest usable suspect in the allocator's ranges. A suspect is an address that a
+// LoadBalancer gave up because another host answered for it. Suspects are the last resort, so that forged ARP
+// replies cannot exhaust a pool.
 func (c *chooser) lowestSuspect(a *rangeAllocator, usable func(netip.Addr) bool) (lowest netip.Addr, found bool) {
 	for at := range c.suspects {
 		if a.index(at) >= 0 && !a.skips(at) && usable(at) {
@@ -64,8 +66,9 @@ func (c *chooser) replacedAddresses(allocated []Entry) (replaced []netip.Addr) {
 	return slices.Compact(replaced)
 }
 
-// shouldReplace reports whether the LoadBalancer should give up kept, which is one of its allocations in an IP
-// family, to another host.
+// shouldReplace reports whether the LoadBalancer should get a new address because another host on the network
+// already answers for kept, one of its allocations in an IP family. It never gives up an address that clients
+// already use, and stops after MaxReplacements.
 func (c *chooser) shouldReplace(kept Entry, allocated []Entry) bool {
 	switch {
 	case !slices.Contains(c.Foreign, kept.Address), slices.Contains(c.Published, kept.Address):
@@ -76,8 +79,8 @@ func (c *chooser) shouldReplace(kept Entry, allocated []Entry) bool {
 	return len(c.replacedAddresses(allocated)) < MaxReplacements
 }
 
-// replace allocates an address in place of old. The new entries record the replacement, so that the next
-// manager completes and counts it.
+// replace allocates an address in place of old, for which another host on the network answers. The new entries
+// record the replacement, so that the next manager completes and counts it.
 func (c *chooser) replace(old Entry, allocated []Entry) ([]Step, *diagnostic.Problem) {
 	if c.releasable(allocated) == nil {
 		return nil, diagnostic.Problemf(clusterv1.ReasonDuplicateAddress,

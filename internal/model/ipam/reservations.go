@@ -40,9 +40,9 @@ func (l *Allocations) Reserve(pool string, r Reservation) {
 	}
 }
 
-// canReserve refuses Tenants what is outside a pool's ranges, such as IPAM claims, which they could
-// hoard beyond their quota. The public address of an external load balancer ends with its release, unless
-// the load balancer is shared by port.
+// canReserve reports whether a pool can keep a released address for its former holder. It refuses Tenants what
+// is outside the pool's ranges, such as IPAM claims, which they could hoard beyond their quota. The public
+// address of an external load balancer ends with its release, unless the load balancer is shared by port.
 func (l *Allocations) canReserve(pool string, r Reservation) bool {
 	p := l.pools[pool]
 	switch {
@@ -56,9 +56,10 @@ func (l *Allocations) canReserve(pool string, r Reservation) bool {
 	return p.Hosts != "" || p.allocator(r.Key.Address).index(r.Key.Address) >= 0
 }
 
-// firstToYield returns the oldest reservation of the tenant that has the most, and within it of the Service
-// namespace that has the most. A namespace that churns Services thus displaces its own. The hub's come last.
-// candidates is sorted by age, and not empty.
+// firstToYield chooses the reservation to end when a limit is reached or a pool has no other address. It
+// returns the oldest reservation of the tenant that has the most, and within it of the Service namespace that
+// has the most. A namespace that churns Services thus displaces its own. The hub's come last. candidates is
+// sorted by age, and not empty.
 func firstToYield(candidates []*Reservation) *Reservation {
 	ofTenants := slices.DeleteFunc(slices.Clone(candidates), func(r *Reservation) bool { return r.HubOnly })
 	if len(ofTenants) == 0 {
@@ -268,8 +269,8 @@ func (c *chooser) ownReserved() (out []netip.Addr) {
 	return out
 }
 
-// nextToYield returns the reserved address that the request gets because a has no other. It ignores
-// Excluded, with which a tenant could select its victim.
+// nextToYield handles a pool whose free addresses are all reserved for former holders. It chooses the reserved
+// address in a that the request gets anyway. It ignores Excluded, with which a tenant could select its victim.
 func (c *chooser) nextToYield(pool *poolState, a *rangeAllocator) (netip.Addr, bool) {
 	if a.free() <= 0 {
 		return netip.Addr{}, false

@@ -272,8 +272,9 @@ type promise struct {
 	perPool                         map[string]int
 }
 
-// DemandOf returns a pool's demand. waiting holds the requests that lack an address, oldest first.
-// What they want counts against their quotas, as if it were allocated.
+// DemandOf returns how many more addresses a pool must claim from its IPAM provider, and which it can return.
+// waiting holds the requests that lack an address, oldest first. What they want counts against their quotas,
+// as if it were allocated.
 func (l *Allocations) DemandOf(pool string, waiting []Request) Demand {
 	s := l.supplies[pool]
 	if s == nil {

@@ -46,8 +46,9 @@ func (l *Allocations) swapFamily(first Request, f Family, waiting func(Ref) (Req
 	return nil
 }
 
-// awaitedEntry returns the entry of the first requested address, unless the LoadBalancer already has
-// one of its requested addresses.
+// awaitedEntry returns the allocation that the LoadBalancer waits for, which is the next link in a cycle of
+// LoadBalancers that want each other's addresses. That is the entry of the first requested address, unless the
+// LoadBalancer already has one of its requested addresses.
 func (c *chooser) awaitedEntry() (Entry, bool) {
 	requested := c.requested()
 	satisfied := slices.ContainsFunc(c.allAllocated, func(e Entry) bool { return c.satisfies(requested, e) })

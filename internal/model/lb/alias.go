@@ -75,8 +75,9 @@ func indexAliases(routes []Attachment) aliasIndex {
 	return index
 }
 
-// limit returns the denials to add to an alias. Above maxAliasDenials, one rule that refuses all
-// requests replaces them.
+// limit returns the refusing rules (denials) to add to an alias, a second hostname that repeats a Route's
+// rules for another host. Their number is the product of aliases and restricted rules, so a few small Routes
+// could exhaust a proxy. Above maxAliasDenials for a tenant, one rule that refuses all requests replaces them.
 func (index aliasIndex) limit(alias tenantHost, denials []*Rule) []*Rule {
 	if len(denials) == 0 || index.closed[alias] {
 		return nil
@@ -90,8 +91,10 @@ func (index aliasIndex) limit(alias tenantHost, denials []*Rule) []*Rule {
 	return []*Rule{DenyHost(alias.tenant, denials[0].Route)}
 }
 
-// restrictAliases adds the denials for the rules of v to its aliases. It skips those for which the Route
-// has its own rules. Like addVirtualHost, it must be called in the order of precedence.
+// restrictAliases keeps clients from avoiding the restrictions of v through an alias, a second hostname that
+// repeats another Route's rules for the same host. It adds rules to each alias that refuse the requests which
+// v restricts, unless v's Route has its own rules there. Like addVirtualHost, it must be called in the order
+// of precedence.
 func (m *hostMerger) restrictAliases(a Attachment, v *VirtualHost) {
 	aliases := m.index.aliases[tenantHost{a.Tenant, v.Name}]
 	_, appliesToPort := m.listenerFor(a.Tenant, v)
@@ -110,8 +113,10 @@ func (m *hostMerger) restrictAliases(a Attachment, v *VirtualHost) {
 	}
 }
 
-// withInheritedDenials returns the lineage of a host. If the host is an alias, the result also has the
-// denials for the rules that only its originals inherit, directly after the host itself.
+// withInheritedDenials returns lineage, a host followed by the wildcards that it inherits rules from. If the
+// host is an alias, a second hostname for an original host, clients could use it to avoid the restrictions
+// that only the original inherits. The result then has rules that refuse those requests, directly after the
+// host itself.
 func (m *hostMerger) withInheritedDenials(lineage []*Host) []*Host {
 	alias := lineage[0]
 	id := tenantHost{alias.Tenant, alias.Name}

@@ -17,8 +17,10 @@ func pathKeyOf(r *Rule) pathKey {
 	return pathKey{pathType: r.PathType, path: r.Path, fallback: r.Fallback}
 }
 
-// attributeToMainRoutes moves each rule with ToMain to the Route that serves its path without canaries, or to
-// no Route if there is none. It modifies the slice, which must be sorted, but not the rules.
+// attributeToMainRoutes decides whose metrics and logs show the requests that a canary's Route forwards to the
+// main backends. The canary can have another owner, who must not see them. Each rule with ToMain therefore
+// moves to the Route that serves its path without canaries, or to no Route if there is none. It modifies the
+// slice, which must be sorted, but not the rules.
 func attributeToMainRoutes(rules []*Rule) {
 	if !slices.ContainsFunc(rules, func(r *Rule) bool { return r.ToMain }) {
 		return
@@ -37,8 +39,9 @@ func attributeToMainRoutes(rules []*Rule) {
 	}
 }
 
-// attributedTo returns a copy of r with the Route of main, which can be nil. It does not copy the actions of
-// main, because the tenant's budget covers only those of r.
+// attributedTo returns a copy of the canary rule r whose requests count toward the metrics and logs of the
+// Route of main, which can be nil. It does not copy the actions of main, because the tenant's budget covers
+// only those of r.
 func (r *Rule) attributedTo(main *Rule) *Rule {
 	moved := *r
 	moved.Route = ""
@@ -57,7 +60,8 @@ func (r *Rule) attributedTo(main *Rule) *Rule {
 	return &moved
 }
 
-// addPassthrough gives h its first Passthrough. A canary only repeats that of its main Route, so any other replaces it.
+// addPassthrough sets the backends that receive the TLS connections of h undecrypted. The first Route that has
+// such backends wins. A canary only repeats those of its main Route, so any other Route replaces it.
 func (m *hostMerger) addPassthrough(h *Host, route string, v *VirtualHost) {
 	if v.Passthrough == nil {
 		return

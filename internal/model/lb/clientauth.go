@@ -74,8 +74,10 @@ func clientAuthOf(h *Host) (chosen *ClientAuth) {
 	return chosen
 }
 
-// applyClientAuth gives all rules the settings of their host, which can be nil, and denies those that
-// need others. It modifies the slice, but not the rules.
+// applyClientAuth gives all rules of a host the same setting for client certificates, auth, because a client
+// presents its certificate before it names a path. A rule that needs another setting refuses its requests. On
+// a plain HTTP port, a required certificate becomes a redirect to HTTPS, except for ACME challenges. auth can
+// be nil. It modifies the slice, but not the rules.
 func (p HTTPPort) applyClientAuth(rules []*Rule, auth *ClientAuth) []*Rule {
 	for i, rule := range rules {
 		if auth == nil && rule.ClientAuth == nil {

@@ -254,8 +254,8 @@ func order(old, next int, compare func() int) int {
 	return compare()
 }
 
-// ApplyTo returns a copy of old with the changes applied. Diagnostics such as Snapshot.Problems are
-// not updated.
+// ApplyTo returns a copy of old with the layer 4 changes applied. Only tests use it, to check that a Diff is
+// complete. Diagnostics such as Snapshot.Problems are not updated.
 func (c *Changes) ApplyTo(old *Config) *Config {
 	next := &Config{Tenants: map[TenantID]*Snapshot{}}
 	if old != nil {

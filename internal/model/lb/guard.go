@@ -72,8 +72,10 @@ func appendRules(steps []Step, rules []*Rule) []Step {
 	return steps
 }
 
-// guardedSteps puts each GuardSpelling as late as possible, so that rules with the same restriction
-// keep their requests.
+// guardedSteps returns a host's rules together with the guards that refuse other spellings of restricted
+// paths, such as /ADMIN for /admin, and hidden dot segments. It puts each GuardSpelling as late as possible,
+// just before the first rule that could serve such a spelling to more clients, so that rules with the same
+// restriction keep their requests.
 func guardedSteps(rules []*Rule, form PathForm) []Step {
 	dotSegments := &Rule{Match: Match{PathType: PathRegex, Path: form.HiddenDotSegments()}}
 	steps := []Step{{Rule: dotSegments, Guard: GuardDotSegments}}
@@ -118,7 +120,8 @@ type PossibleGuards struct {
 	Narrowed []string
 }
 
-// PossibleGuards returns the guards that r needs in the worst case.
+// PossibleGuards returns the guards that r needs in the worst case. Package budget uses them to estimate the
+// rule's cost before its host is merged.
 func (r *Rule) PossibleGuards() PossibleGuards {
 	guards := PossibleGuards{
 		DotSegments: dependsOnPath(r) || rewritesPartOfPath(r) || refusesSome(r),

@@ -100,7 +100,9 @@ const HyphenSubstitutes = "_."
 // Some CGI servers take each of them for a hyphen. It needs no escapes in a character class.
 const HeaderPunctuation = HyphenSubstitutes + "!#$%&'*+^`|~"
 
-// Aliases returns the names that have characters of substitutes in place of some hyphens of h.Name.
+// Aliases returns the other spellings of a header that the proxy sets or removes, such as x_real_ip for
+// x-real-ip. Many backends do not tell them apart, so data planes remove them to keep clients from forging the
+// header. substitutes holds the characters that can replace a hyphen.
 func (h ProxyHeader) Aliases(substitutes string) []string {
 	words := strings.Split(h.Name, "-")
 	names := []string{words[0]}
@@ -141,8 +143,9 @@ func (r *Rule) HeaderAliases() string {
 	return strings.Join(options, "|")
 }
 
-// replacedRequestHeaders returns the names that r replaces for any of its backends. It omits the
-// ProxyHeaders, whose aliases never reach a rule.
+// replacedRequestHeaders returns the names that r replaces for any of its backends. It omits the ProxyHeaders,
+// whose aliases never reach a rule. HeaderAliases needs them to keep clients from forging those headers under
+// another spelling.
 func (r *Rule) replacedRequestHeaders() []string {
 	names := r.RequestHeaders.Replaced()
 	for _, share := range r.Split {

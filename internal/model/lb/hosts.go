@@ -94,8 +94,9 @@ func MergeHosts(routes []Attachment, port HTTPPort) []*Host {
 	return hosts
 }
 
-// mergeHosts also returns the highest count toward maxAliasDenials. If a Route gets a new way to affect the
-// hosts of others, relatedRoutes must know it.
+// mergeHosts implements MergeHosts. It also returns the highest count toward maxAliasDenials, the limit on the
+// refusing rules that one tenant's second hostnames get. If a Route gets a new way to affect the hosts of
+// others, relatedRoutes must know it, because MergedHosts.Update merges only the related Routes again.
 func mergeHosts(routes []Attachment, port HTTPPort, sharedTLS map[TenantID]TLSPolicy) (hosts []*Host, denials int) {
 	m := &hostMerger{port: port, listeners: map[string]*Host{}, declared: map[string]*Host{}, owners: map[string]string{}}
 	routes = slices.SortedStableFunc(slices.Values(routes), compareAttachments)
@@ -230,7 +231,9 @@ func (m *hostMerger) reserve(names []string) {
 	}
 }
 
-// complete returns a copy of a declared host with its inherited rules and its TLS settings.
+// complete turns what the Routes declare for a hostname into the Host that data planes serve, by adding its
+// TLS settings and the rules that it inherits from wildcards. Data planes do not fall through from one host to
+// another, so each host needs its own copy of those rules.
 func (m *hostMerger) complete(declared *Host) *Host {
 	lineage := m.withInheritedDenials(m.lineage(declared))
 	h := &Host{Name: declared.Name, Depth: declared.Depth, Tenant: declared.Tenant, Listener: declared.Listener}
@@ -291,7 +294,9 @@ func (m *hostMerger) inherits(h, other *Host) bool {
 	return m.owners[other.Name] == m.owners[h.Name] && HostCovers(other.Name, other.Depth, h.Name)
 }
 
-// useListenerTLS completes a host whose listener decides how connections are handled.
+// useListenerTLS completes a host on a TLS port whose Gateway listener decides how connections are handled:
+// the listener either serves HTTPS with the host's rules, or forwards connections to its passthrough backends.
+// lineage holds the declared host, followed by the less specific hosts that it inherits rules from.
 func (m *hostMerger) useListenerTLS(h *Host, lineage []*Host) {
 	if !h.Listener.Passthrough {
 		h.Rules = withoutHTTPSRedirects(m.rules(lineage))
@@ -352,7 +357,8 @@ func (m *hostMerger) inheritCertificate(lineage []*Host) CertificateID {
 	return CertificateID{}
 }
 
-// inheritRules returns the rules of all hosts in order, followed by their default backends.
+// inheritRules returns the rules for lineage[0], which is followed by the less specific hosts, such as
+// wildcards, that it inherits from. Default backends come last, so that they do not hide an inherited path.
 func inheritRules(lineage []*Host) []*Rule {
 	if RefusesHost(lineage[0].Rules) {
 		lineage = lineage[:1] // No request would reach the others, and the tenant's budget omits them.

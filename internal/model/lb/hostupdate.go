@@ -87,8 +87,9 @@ func usersOfCertificates(routes []Attachment, ids map[CertificateID]bool) (users
 	return users
 }
 
-// relatedRoutes returns the names of the hosts that the changed Routes can affect, and all Routes that those
-// hosts depend on. It reports false if any host can be affected.
+// relatedRoutes lets Update merge only a part of a port's Routes after a change. It returns the names of the
+// hosts that the changed Routes can affect, and all Routes that those hosts depend on. It reports false if any
+// host can be affected, so that all Routes must be merged again.
 func relatedRoutes(changed, routes []Attachment) (names map[string]bool, related []Attachment, ok bool) {
 	names = map[string]bool{}
 	for _, a := range changed {
@@ -155,7 +156,8 @@ func (r *Route) hostnames(yield func(string) bool) {
 	}
 }
 
-// replaceHosts returns the named hosts of next, and the other ones of old. It modifies next.
+// replaceHosts combines the result of a partial merge, next, with the previous hosts of a port. It returns the
+// named hosts of next and the other ones of old, sorted by name. It modifies next.
 func replaceHosts(old, next []*Host, names map[string]bool) []*Host {
 	next = reuseHosts(old, slices.DeleteFunc(next, func(h *Host) bool { return !names[h.Name] }))
 

@@ -47,8 +47,10 @@ func (r *Rule) LimitedPath() *LimitedPath {
 	return p
 }
 
-// SimilarPaths returns the paths of which a request may be another spelling, without evaluating any
-// expression. limits are those of the rule that serves it. Paths with lower limits are left to guards.
+// SimilarPaths returns the rate-limited paths of which a request may be another spelling, such as /login for
+// /LOGIN, so that the request can count toward their client limits too. It is a cheap first filter, and
+// evaluates no expression. limits are those of the rule that serves the request. Paths with lower limits are
+// left to guards.
 func SimilarPaths(paths []*LimitedPath, limits *ClientLimits, method, path string) (similar []*LimitedPath) {
 	plain := isPlainPath(path)
 	lowerCase := strings.ToLower(path)

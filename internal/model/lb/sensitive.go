@@ -21,8 +21,9 @@ func IsSensitive(a netip.Addr) bool {
 	return a.IsLoopback() || a.IsLinkLocalUnicast()
 }
 
-// embeddedIPv4 returns the IPv4 address in a NAT64 (64:ff9b::/96), 6to4 (2002::/16) or
-// IPv4-compatible (::/96, except ::1) address. Otherwise it returns the zero Addr.
+// embeddedIPv4 returns the IPv4 address in a NAT64 (64:ff9b::/96), 6to4 (2002::/16) or IPv4-compatible (::/96,
+// except ::1) address. Otherwise it returns the zero Addr. IsSensitive checks it, so that a tenant cannot
+// disguise a loopback or metadata address as an IPv6 target.
 func embeddedIPv4(a netip.Addr) netip.Addr {
 	if a.Is4() {
 		return netip.Addr{}

@@ -47,7 +47,8 @@ const (
 	characterCost  = 4
 )
 
-// DecodeAlphanumerics decodes the escapes of letters and digits in a path.
+// DecodeAlphanumerics decodes the escapes of letters and digits in a path. Guards expect paths in this form,
+// so that /%61dmin matches the guard for /admin.
 func DecodeAlphanumerics(path string) string {
 	if !strings.Contains(path, "%") {
 		return path
@@ -177,7 +178,8 @@ func (f PathForm) escape(text string) string {
 
 func anyOf(options []string) string { return "(?:" + strings.Join(options, "|") + ")" }
 
-// expression returns an expression for the spellings of what re matches.
+// expression widens the regular expression of a restricted path, re, to one that also matches other spellings,
+// such as percent-encoded characters and repeated slashes. A guard uses the result to refuse them.
 func (f PathForm) expression(re *syntax.Regexp) string {
 	if (re.Op == syntax.OpStar || re.Op == syntax.OpPlus) && isAnyCharacter(re.Sub[0]) {
 		return "." + regex.Repetition(re)
@@ -224,8 +226,9 @@ func addWordBoundaries(sequence []*syntax.Regexp, parts []string) {
 	}
 }
 
-// endsInWord reports whether the last character after a match of re is certain to be a word character.
-// before says the same about the start of the match.
+// endsInWord reports whether the last character after a match of re is certain to be a word character. before
+// says the same about the start of the match. A guard uses it to decide whether it can keep a \b of the rule's
+// expression.
 func endsInWord(re *syntax.Regexp, before bool) bool {
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -306,8 +309,10 @@ func classHas(re *syntax.Regexp, c rune) bool {
 	return false
 }
 
-// excludeParameters returns an expression with the same groups, whose classes match a semicolon only
-// if nothing has to follow them.
+// excludeParameters narrows a rule's path expression so that it cannot match across a path parameter. Some
+// applications read /admin/secret;.css as /admin/secret, so an open rule for .*\.css must not take that
+// request. The result has the same groups, and its classes match a semicolon only if nothing has to follow
+// them.
 func excludeParameters(expression string) string {
 	parsed, err := regex.ParseAccepted(expression)
 	if err != nil {
@@ -472,7 +477,9 @@ func findGroup(re *syntax.Regexp, number int) *syntax.Regexp {
 	return nil
 }
 
-// requiring returns an expression for the matches of re in which a group takes part. It does not modify re.
+// requiring returns an expression for the matches of re in which a group takes part. A guard against a group
+// that captures ".." needs this, or it would also refuse the paths that skip an optional group. It does not
+// modify re.
 func requiring(re *syntax.Regexp, group int) *syntax.Regexp {
 	i := slices.IndexFunc(re.Sub, func(sub *syntax.Regexp) bool { return findGroup(sub, group) != nil })
 	if i < 0 {

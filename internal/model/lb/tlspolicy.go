@@ -93,7 +93,9 @@ func sharedTLSPolicies(routes []Attachment) map[TenantID]TLSPolicy {
 	return policies
 }
 
-// applyTLSPolicy completes a host without a listener. own is the policy that it declares.
+// applyTLSPolicy sets the TLS versions and ciphers of a host without a Gateway listener: own, which the host
+// declares, or else its tenant's. A host with a policy of its own cannot share connections with other hosts,
+// and one with an invalid policy loses its certificate, so that its handshakes fail.
 func (m *hostMerger) applyTLSPolicy(h *Host, own TLSPolicy) {
 	shared := m.sharedTLS[h.Tenant]
 	h.TLS = cmp.Or(own, shared)

@@ -153,8 +153,9 @@ func announcedSubnets(nodes []Node) []netip.Prefix {
 	return slices.Compact(subnets)
 }
 
-// nearest returns the Nodes that share the longest prefix with an address, down to /16 or /64.
-// If any Node is in the address's subnet, these are too.
+// nearest chooses the candidates to run a proxy for a layer 2 address range in whose subnet no proxy announces
+// yet. Nodes do not report their subnets, so it returns those that share the longest prefix with address, down
+// to /16 or /64. If any Node is in the address's subnet, these are too.
 func nearest(nodes []Node, address netip.Addr) []Node {
 	for bits := address.BitLen(); bits >= address.BitLen()/2; bits-- {
 		if found := nodesIn(nodes, netip.PrefixFrom(address, bits).Masked()); len(found) > 0 {

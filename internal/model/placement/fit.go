@@ -19,7 +19,9 @@ const (
 	PodEvicted     Fit = "Evicted"     // the Pod must leave
 )
 
-// FitOf evaluates a DaemonSet's node selector, affinity and tolerations.
+// FitOf predicts whether Kubernetes would replace, merely keep or evict the Pod of the proxies' DaemonSet on a
+// Node, from its node selector, affinity and tolerations. It ignores the taints for temporary conditions of
+// the Node.
 func FitOf(set *appsv1.DaemonSet, node *corev1.Node) Fit {
 	pod := &corev1.Pod{Spec: set.Spec.Template.Spec}
 	selected, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node)

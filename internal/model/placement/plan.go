@@ -34,7 +34,9 @@ type Change struct {
 	Message string
 }
 
-// Plan returns the changes that are safe now. Call it again when the input changes.
+// Plan returns the changes to the Nodes' labels that move the proxies toward the chosen Nodes and are safe
+// now. A surplus proxy starts to drain only once the proxies on the chosen, usable Nodes serve, and is removed
+// when its drain has ended. Call Plan again when the input changes.
 func Plan(in Input) []Change {
 	chosen := choose(in)
 	awaitsProxy := slices.ContainsFunc(in.Nodes, func(n Node) bool {

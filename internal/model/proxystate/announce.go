@@ -19,8 +19,9 @@ func (s Subnet) Equal(o Subnet) bool {
 	return s.Prefix == o.Prefix && s.Fallback == o.Fallback && slices.Equal(s.Announcers, o.Announcers)
 }
 
-// Subnets merges the subnets that a pool's live proxies report. If they disagree, the shortest list
-// of announcers wins, because a proxy that has just died still lists itself.
+// Subnets merges the subnets that a pool's live proxies report. If they disagree, the shortest list of
+// announcers wins, because a proxy that has just died still lists itself. The manager uses the result to show
+// which proxy answers ARP or NDP for a LoadBalancer's address.
 func Subnets(pool []*Proxy) (out []Subnet) {
 	for _, p := range pool {
 		for _, s := range p.Subnets {
@@ -36,8 +37,9 @@ func Subnets(pool []*Proxy) (out []Subnet) {
 	return out
 }
 
-// Announcers returns the proxies among which lb.Owner chooses for an address, or nil if they are
-// unknown.
+// Announcers returns the proxies that can answer ARP or NDP for an address, or nil if they are unknown. They
+// are those of the narrowest subnet that contains it, or else of a fallback subnet. The manager passes them to
+// lb.Owner, as the proxies do, to show the announcing proxy in a LoadBalancer's status.
 func Announcers(subnets []Subnet, a netip.Addr) (names []string) {
 	bits := -1
 	for _, s := range subnets {
@@ -71,7 +73,8 @@ func (y Yields) Candidates(a netip.Addr, announcers []string) []string {
 	return slices.DeleteFunc(slices.Clone(announcers), func(name string) bool { return slices.Contains(y[a], name) })
 }
 
-// Changed returns the addresses for which y differs from previous.
+// Changed returns the addresses for which the list of yielding proxies differs from previous. Another proxy
+// may now announce such an address.
 func (y Yields) Changed(previous Yields) []netip.Addr {
 	var changed []netip.Addr
 	for a := range y {

@@ -46,7 +46,8 @@ func (p *Proxy) FullReportNamespaces() []string {
 }
 
 // OwnFailures returns the traffic failures whose cause is the proxy's host or its network, sorted by
-// namespace. Targets that fail on every proxy of the pool are not the fault of a proxy.
+// namespace. Targets that fail on every proxy of the pool are not the fault of a proxy. The CLI and the
+// manager's metrics use the result to point out a faulty proxy.
 func (p *Proxy) OwnFailures(pool []*Proxy) []Failure {
 	var out []Failure
 	for _, namespace := range slices.Sorted(maps.Keys(p.Reports)) {

@@ -7,7 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// HostsAndGateways returns the addresses of the proxies' hosts and of their gateways, in order.
+// HostsAndGateways returns the addresses of the proxies' hosts and of their gateways, in order. The manager
+// keeps the allocator from giving them to a LoadBalancer if an AddressPool includes them.
 func HostsAndGateways(proxies []*Proxy) (addresses []netip.Addr) {
 	for _, p := range proxies {
 		addresses = append(addresses, p.Addresses...)
@@ -20,8 +21,9 @@ func HostsAndGateways(proxies []*Proxy) (addresses []netip.Addr) {
 	return slices.Compact(addresses)
 }
 
-// ForeignAddresses returns the addresses that no proxy of a pool has served because other hosts answer for them.
-// Every proxy that could announce an address must say so. A silent one may be the host that the others hear.
+// ForeignAddresses returns the allocated addresses that no proxy of a pool has served because other hosts
+// answer ARP or NDP for them. The manager may give their LoadBalancers another address. Every proxy that could
+// announce an address must report it, because a silent one may be the host that the others hear.
 func ForeignAddresses(pool []*Proxy) sets.Set[netip.Addr] {
 	foreign := sets.New[netip.Addr]()
 	for _, p := range pool {

@@ -154,8 +154,9 @@ func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) P
 	return out
 }
 
-// Rejections returns the parts of a LoadBalancer that the proxy rejects. The second result is true
-// only if the proxy is live and has applied the resource versions in need.
+// Rejections returns the parts of a LoadBalancer that the proxy rejects. The second result is true only if the
+// proxy is live and has applied the resource versions in need. For a LoadBalancer on the proxy hosts' own
+// addresses, the manager uses this to find the hosts that serve each port.
 func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Problem, known bool) {
 	if p.OutOfService || !p.Live || p.Restarting || !p.Reported || p.pendingReason(namespace, need) != "" {
 		return nil, false

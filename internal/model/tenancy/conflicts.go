@@ -32,8 +32,10 @@ func Covers(outer, inner netip.Prefix) bool {
 	return outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
 }
 
-// RangeConflict says which protection p lifts as an entry in the spec.targetCIDRs of t, in a phrase that
-// follows the range. It returns "" for a range that merely contains protected addresses, because proxies exclude those.
+// RangeConflict says why it is unsafe to let Tenant t use the range p for targets, for example because p is in
+// the hub's Service network. Join withholds such a range from spec.targetCIDRs, and the check command reports
+// it. The result is a phrase that follows the range. It is "" for a range that merely contains protected
+// addresses, because proxies exclude those.
 func RangeConflict(t *v1alpha1.Tenant, p netip.Prefix, tenants []*v1alpha1.Tenant, hub HubNetworks) string {
 	if lb.IsSensitive(p.Addr()) {
 		return "has loopback, link-local or cloud metadata addresses"

@@ -232,8 +232,9 @@ func (d Delegations) BelongsToOther(hostname, namespace string) bool {
 	return owner != "" && owner != namespace && namespace != v1alpha1.SystemNamespace
 }
 
-// CoversOther reports whether hostname is a wildcard with a subdomain, of any depth, that is delegated
-// to another namespace.
+// CoversOther reports whether hostname is a wildcard with a subdomain, of any depth, that is delegated to
+// another namespace. The manager uses it to keep a tenant's wildcard DNS record from covering another tenant's
+// names.
 func (d Delegations) CoversOther(hostname, namespace string) bool {
 	suffix, isWildcard := strings.CutPrefix(hostname, "*")
 	if !isWildcard {

@@ -25,8 +25,9 @@ func ParseRanges(cidrs []string) (ranges []netip.Prefix) {
 // ShareTargets reports whether two Tenants may use the same target addresses.
 func ShareTargets(a, b *v1alpha1.Tenant) bool { return a.Spec.ShareTargets && b.Spec.ShareTargets }
 
-// ExcludedTargetCIDRs returns the hub's networks and the ranges of other Tenants that lie
-// inside a broader range of t, sorted. See ApplyHubNodes for the rest of status.excludedTargetCIDRs.
+// ExcludedTargetCIDRs returns the hub's networks and the ranges of other Tenants that lie inside a broader
+// range of t, sorted. See ApplyHubNodes for the rest of status.excludedTargetCIDRs. Proxies refuse targets in
+// these ranges, so that a broad entry in spec.targetCIDRs gives no access to them.
 func ExcludedTargetCIDRs(t *v1alpha1.Tenant, tenants iter.Seq[*v1alpha1.Tenant], hub HubNetworks) []string {
 	foreign := slices.Clone(hub.Services)
 	if !t.Spec.AllowHubNodes {

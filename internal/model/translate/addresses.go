@@ -62,9 +62,9 @@ func parseHostname(s string) (string, bool) {
 	return s, len(validation.IsDNS1123Subdomain(s)) == 0 && strings.ContainsFunc(last, func(r rune) bool { return r < '0' || r > '9' })
 }
 
-// filterAllowed returns the target's addresses that the Tenant's CIDRs allow, and records a problem
-// for the others. A dual-stack target's second address is dropped silently if the Tenant has no
-// CIDR of that IP family.
+// filterAllowed returns the target's addresses that the Tenant's CIDRs allow, and records a problem for the
+// others. A dual-stack target's second address is dropped silently if the Tenant has no CIDR of that IP
+// family. Without this filter, a tenant could make the proxies connect to any address that they can reach.
 func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr, r allowlist) []netip.Addr {
 	var out, disallowed []netip.Addr
 	for _, a := range addrs {

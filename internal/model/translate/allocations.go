@@ -64,8 +64,10 @@ func newAllocationIndex(pool string, hostAddrs []netip.Addr) *allocationIndex {
 	}
 }
 
-// parseAllocation converts an Address to an allocation. It returns nil if the Address is invalid,
-// is being deleted, or is not allocated to the given proxy pool.
+// parseAllocation converts an Address to the sockets (IP address, protocol and port) that this proxy may serve
+// for each of its holders. The IP address 0.0.0.0 or :: stands for hostAddrs, the host's own addresses. It
+// returns nil if the Address is invalid, is being released or deleted, or is not allocated to the given proxy
+// pool.
 func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *allocation {
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
 		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
@@ -108,8 +110,9 @@ func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	return out
 }
 
-// ServedAt returns what an Address object reserves on this proxy host: entire IP addresses, or only
-// sockets if the Address allocates a single port.
+// ServedAt returns what an Address object reserves on this proxy host: entire IP addresses, or only sockets if
+// the Address allocates a single port. While the Address is being released, the proxy uses the result to find
+// the frontends that keep it from confirming the release. hostAddrs are the host's own IP addresses.
 func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -137,8 +140,9 @@ func AllocatedOnHost(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) b
 	return err == nil && (addr.IsUnspecified() || slices.Contains(hostAddrs, addr.Unmap()))
 }
 
-// FrontendsOf returns the IDs of the frontends (IP address, protocol and port) that an Address
-// allows this proxy host to serve.
+// FrontendsOf returns the IDs of the frontends (IP address, protocol and port) that an Address allows this
+// proxy host to serve. The proxy uses them to tell which Address a frontend belongs to when it reports on a
+// release.
 func FrontendsOf(a *v1alpha1.Address, hostAddrs []netip.Addr) []lb.FrontendID {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -254,8 +258,9 @@ func compareClaims(a, b claim) int {
 	)
 }
 
-// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer. A socket's won field is
-// false if another LoadBalancer also has the socket and takes precedence.
+// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer. A socket's won field is false if
+// another LoadBalancer also has the socket and takes precedence. The LoadBalancer gets frontends only on the
+// sockets that it has won.
 func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 	var out []allocatedSocket
 	for _, name := range g.byHolder[h] {

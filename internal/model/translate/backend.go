@@ -148,6 +148,8 @@ func proxyBackend() Backend {
 	}
 }
 
+// validateProxyClass checks a class whose traffic Fairlead's own proxies forward. It also runs for a class
+// that selects no backend at all, which it rejects.
 func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:

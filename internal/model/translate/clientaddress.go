@@ -113,7 +113,10 @@ func (b *Builder) identifyClients(l *clusterv1.LoadBalancer, out *outputs) {
 	out.rejected = append(out.rejected, f.problems...)
 }
 
-// trustedProxies adds the external load balancer to the class's trusted proxies. Both values can be nil.
+// trustedProxies returns the peers that may state a client's IP address to an HTTP frontend behind an external
+// load balancer. It adds that load balancer's PROXY protocol to the class's trusted proxies, ofClass, and
+// stops trusting HTTP headers where clients could forge them. isRestricted is true if the LoadBalancer has
+// source ranges. Both ofClass and the result can be nil.
 func (s clientSource) trustedProxies(ofClass *lb.TrustedProxies, isRestricted bool) *lb.TrustedProxies {
 	trusted := *cmp.Or(ofClass, &lb.TrustedProxies{})
 	if len(s.proxyProtocolFrom) > 0 {

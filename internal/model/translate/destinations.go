@@ -6,7 +6,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// ServesNothing reports whether the hosts have rules or passthrough, but none that can serve a request.
+// ServesNothing reports whether the hosts have rules or passthrough, but none that can serve a request. The
+// manager and the agent then report in the status that the route refuses its traffic.
 func ServesNothing(hosts []v1alpha1.VirtualHost) bool {
 	refuses := false
 	for _, h := range hosts {

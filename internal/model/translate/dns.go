@@ -9,8 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Names returns the sorted, unique DNS names that each tenant's targets use, as of the last call to
-// Config. The map is immutable, and the same map is returned until the names change.
+// Names returns the sorted, unique DNS names that each tenant's targets use, as of the last call to Config.
+// The map is immutable, and the same map is returned until the names change. The proxy resolves these names,
+// and passes the addresses to SetNames.
 func (b *Builder) Names() map[lb.TenantID][]string {
 	if b.neededNamesChanged {
 		b.neededNamesChanged = false
@@ -45,7 +46,9 @@ func (b *Builder) SetNames(names map[string][]netip.Addr) {
 	}
 }
 
-// syncNames recomputes the DNS names that the namespace needs and reports whether they changed.
+// syncNames collects the DNS names of the targets that the namespace's LoadBalancers and Routes select, and
+// reports whether they changed. The proxy resolves only those names, so an unused TargetGroup causes no
+// lookups.
 func (n *namespace) syncNames() bool {
 	var now []string
 	for _, g := range n.dnsGroups {

@@ -7,9 +7,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// EndpointPublishFailure returns the EndpointPublished condition of l if it says that setting the
-// Cluster's control plane endpoint failed. Otherwise, including for an Unknown condition, it
-// returns nil.
+// EndpointPublishFailure returns the EndpointPublished condition of l if it says that setting the Cluster's
+// control plane endpoint failed. Otherwise, including for an Unknown condition, it returns nil. Callers use it
+// to keep the LoadBalancer from being Ready while its Cluster lacks the endpoint.
 func EndpointPublishFailure(l *clusterv1.LoadBalancer) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 	switch {

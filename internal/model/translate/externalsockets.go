@@ -37,7 +37,9 @@ func newExternalIndex(nodeIPs []netip.Addr) externalIndex {
 	}
 }
 
-// set updates an Address, whose allocation l may be nil. It adds the affected LoadBalancers to touched.
+// set updates the index of the sockets at which an external load balancer, such as a cloud's, delivers the
+// traffic of an Address to this host. l is the parsed Address, or nil if this proxy does not serve it. The
+// LoadBalancers that may gain or lose such a socket are added to touched, so that they are translated again.
 func (x *externalIndex) set(name string, a *v1alpha1.Address, l *allocation, touched map[holder]bool) {
 	for _, c := range x.byName[name] {
 		x.touch(c.socket, touched)
@@ -78,8 +80,10 @@ func (x *externalIndex) touch(s lb.Socket, touched map[holder]bool) {
 	}
 }
 
-// claimsOf returns nothing until the hub's Service has the port, which may belong to another Service on
-// the same public address.
+// claimsOf returns the sockets at which an external load balancer delivers the traffic for internal, one port
+// of Address a: a node port on this host's IP addresses, and the public IP addresses that are routed to the
+// host. It returns nothing until the hub's Service has the port, which may belong to another Service on the
+// same public address.
 func (x *externalIndex) claimsOf(a *v1alpha1.Address, h holder, internal lb.Socket) (claims []externalClaim) {
 	nodePort := nodePortOf(a, internal)
 	if nodePort == 0 {
@@ -118,7 +122,8 @@ type externalSockets struct {
 	lacksNodeIP       bool
 }
 
-// externalSocketsOf returns nil unless the named Address has spec.external.
+// externalSocketsOf returns the node ports and public sockets at which an external load balancer delivers the
+// traffic for internal, one port of the named Address. It returns nil unless that Address has spec.external.
 //
 // If two Addresses have the same node port or public socket, one is out of date. Neither gets the socket,
 // because a wrong guess would send one tenant's clients to another.
@@ -146,7 +151,8 @@ func (g *allocationIndex) externalSocketsOf(name string, internal lb.Socket) *ex
 	return out
 }
 
-// setNodeIPs sets the addresses that have node ports, in addition to Options.Addresses.
+// setNodeIPs sets the IP addresses of this host on which external load balancers reach its node ports, in
+// addition to Options.Addresses. A change indexes the Addresses behind such load balancers again.
 func (b *Builder) setNodeIPs(ips []netip.Addr) {
 	ips = slices.Concat(b.opts.Addresses, ips)
 	old := b.allocations.external
@@ -159,7 +165,9 @@ func (b *Builder) setNodeIPs(ips []netip.Addr) {
 	}
 }
 
-// receiveExternal adapts the frontend of a port to the external load balancer in front of it.
+// receiveExternal adapts the frontend of a port to the external load balancer in front of it. That load
+// balancer attracts the traffic, so the proxy does not announce the address. Replies must return through it,
+// so the frontend uses NAT. The port is rejected if its traffic cannot arrive on a socket of its own.
 func (in *inputs) receiveExternal(frontend *lb.Frontend, sockets *externalSockets, port *validator) {
 	frontend.External = sockets.served
 	frontend.Announce = ""

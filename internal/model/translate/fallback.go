@@ -14,8 +14,10 @@ import (
 
 const kubeProxyHealthPort = 10256
 
-// Fallbacks returns the fallbacks for the checks of Nodes and API servers in s, a tenant's part of a
-// Config. They combine a port only with the targets for which s permits it.
+// Fallbacks returns the evidence with which the health checker decides about a Node or API server whose check
+// is inconclusive. For example, a Node's node ports can show that it is alive although a firewall blocks its
+// health port. s is a tenant's part of a Config. The result combines a port only with the targets for which s
+// permits it.
 func (b *Builder) Fallbacks(id lb.TenantID, s *lb.Snapshot) lb.Fallbacks {
 	n := b.namespaces[string(id)]
 	if n == nil {
@@ -71,8 +73,9 @@ type fallbackCollector struct {
 	result    lb.Fallbacks
 }
 
-// add records the port of p if its targets are Nodes, and their readiness if they are API servers. l is
-// nil for the pool of a Route.
+// add collects from pool p the evidence that decides an inconclusive health check (see lb.Fallback): its node
+// port if the targets are Nodes, and their readiness if they are API servers. l is nil for the pool of a
+// Route.
 func (c *fallbackCollector) add(p *lb.Pool, protocol lb.Protocol, origin v1alpha1.Origin, l *clusterv1.LoadBalancer) {
 	if p != nil && p.Check.Lenient {
 		c.addAPIServers(p)

@@ -57,7 +57,9 @@ func (f *validator) validateForwarding(l *clusterv1.LoadBalancer, class *v1alpha
 	}
 }
 
-// forwarding returns how the frontend of port p on socket g is forwarded.
+// forwarding chooses NAT or direct forwarding for the frontend of port p on socket g. An address of the
+// proxy's host, or one that differs from the address that clients connect to, always gets NAT.
+// ForwardProbeDirect means NAT while the data plane tests whether direct forwarding would work.
 func (in *inputs) forwarding(p clusterv1.Port, g allocatedSocket) lb.Forwarding {
 	l := in.object
 	switch {

@@ -124,9 +124,10 @@ func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
 }
 
-// apiServerPort returns the port on which the targets of l run the API server, or 0 if they are not
-// control plane Machines or l has no TCP port. It is 6443 if a port forwards to that. Otherwise it is
-// the target of the endpoint's port, or else of the first TCP port.
+// apiServerPort returns the port on which the targets of l run the API server, or 0 if they are not control
+// plane Machines or l has no TCP port. It is 6443 if a port forwards to that. Otherwise it is the target of
+// the endpoint's port, or else of the first TCP port. The default health check of all TCP ports of l requests
+// /readyz on this port.
 func apiServerPort(l *clusterv1.LoadBalancer) uint16 {
 	if !targetsAPIServers(l) {
 		return 0

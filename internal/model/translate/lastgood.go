@@ -65,8 +65,10 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 	n.retain(keep)
 }
 
-// withRestrictions returns f with the source ranges of its rejected update, and with NAT if that has it.
-// Direct forwarding is unsafe once kube-proxy ignores the Service.
+// withRestrictions handles a frontend whose update the data plane has rejected, and which keeps its last good
+// version, f. It returns f with the source ranges of the update, so that a client that the update excludes
+// does not keep its access. It also takes over a switch to NAT, because direct forwarding is unsafe once
+// kube-proxy ignores the Service.
 func (n *namespace) withRestrictions(f, update *lb.Frontend) *lb.Frontend {
 	next := *f
 	next.Sources = update.Sources
@@ -101,8 +103,8 @@ func (n *namespace) retain(keep map[string]*targetSelection) {
 	n.retained = keep
 }
 
-// rejectionsByName returns the problems that cause a frontend to be rejected, keyed by LoadBalancer
-// name.
+// rejectionsByName returns the problems that cause a frontend to be rejected, keyed by LoadBalancer name. The
+// problems come from the data plane, and applyDataplaneCheck keeps the last good version of those frontends.
 func rejectionsByName(problems []lb.Problem) map[string][]lb.Problem {
 	var out map[string][]lb.Problem
 	for _, p := range problems {
@@ -125,7 +127,9 @@ func isRejected(rejections []lb.Problem, id lb.FrontendID) bool {
 	})
 }
 
-// lastGood returns the Snapshot in p that contains the frontend and its target pool, or nil.
+// lastGood looks up the previous version of a frontend whose update the data plane has rejected, so that the
+// proxy can keep serving it. p is the last applied configuration. It returns the Snapshot in p that contains
+// the frontend and its target pool, or nil.
 func lastGood(p *lb.Config, id lb.FrontendID) *lb.Snapshot {
 	if p == nil {
 		return nil
@@ -145,8 +149,9 @@ func findFrontend(s *lb.Snapshot, id lb.FrontendID) (int, bool) {
 	return slices.BinarySearchFunc(s.Frontends, id, func(f *lb.Frontend, id lb.FrontendID) int { return f.ID.Compare(id) })
 }
 
-// selectionForPool returns the targets that currently match the label selector encoded in p.Group,
-// and the IP family of p. It returns nil if p.Group cannot be parsed.
+// selectionForPool returns the targets that currently match the label selector encoded in p.Group, and the IP
+// family of p. It returns nil if p.Group cannot be parsed. A frontend that keeps its last good version needs
+// this, because its old selector must still follow changes of the targets.
 func (n *namespace) selectionForPool(p *lb.Pool) (*targetSelection, family) {
 	f, key, ok := parseGroupID(p.Group)
 	if !ok {

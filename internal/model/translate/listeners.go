@@ -13,8 +13,8 @@ type edit struct {
 	open bool
 }
 
-// appendEdits appends the sockets that must be opened or closed when a namespace's configuration
-// changes from old to next.
+// appendEdits appends the sockets that must be opened or closed when a namespace's configuration changes from
+// old to next. The Builder uses these edits to update Config.Listeners without visiting the other namespaces.
 func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 	var o, n []*lb.Frontend
 	if old != nil {

@@ -227,8 +227,9 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 	return out
 }
 
-// reuse replaces unchanged frontends and pools with the pointers from old. It reports whether the
-// frontends, pools and problems changed.
+// reuse replaces unchanged frontends and pools with the pointers from old. It reports whether the frontends,
+// pools and problems changed. Unchanged parts must keep their pointers, so that comparing two configurations
+// stays cheap.
 func (o *outputs) reuse(old *outputs) (frontends, pools, problems bool) {
 	kept := 0
 	for i, f := range o.frontends {

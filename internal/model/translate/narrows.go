@@ -6,8 +6,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 )
 
-// Narrows reports whether next may refuse clients that old serves. It ignores their matches, and assumes
-// that the backends exist. Only source ranges have an order, so any change to another restriction counts.
+// Narrows reports whether the rule next may refuse clients that old serves. The agent uses it to recognize an
+// edit that tightens access, which must take effect at once. It ignores the rules' matches, and assumes that
+// the backends exist. Only source ranges have an order, so any change to another restriction counts.
 func Narrows(old, next *v1alpha1.RouteRule) bool {
 	if RefusesAll(old) || !Restricted(next) {
 		return false

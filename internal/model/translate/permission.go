@@ -61,7 +61,9 @@ func forbiddenAddresses(s *lb.Snapshot) map[netip.Addr]bool {
 	return out
 }
 
-// permissionOf returns the Permission of a namespace, or nil if it is unrestricted.
+// permissionOf returns the classes and target addresses that a namespace may still use, or nil if it is
+// unrestricted. Draining connections outlive their frontends and targets, so data planes need this to close
+// the connections that the hub administrator no longer allows.
 func (b *Builder) permissionOf(namespace string) *lb.Permission {
 	t := tenancy.TenantOf(namespace, maps.Values(b.tenants))
 	targets := allowedTargets{list: allowlistFor(t)}
@@ -77,7 +79,9 @@ func (b *Builder) permissionOf(namespace string) *lb.Permission {
 	return &lb.Permission{Suspended: t.Spec.Suspend, Deleting: t.DeletionTimestamp != nil, Classes: t.Spec.Classes, Targets: targets}
 }
 
-// syncPermissions returns the current Permissions and whether they differ from those in b.config.
+// syncPermissions recomputes what the changed namespaces may use (see permissionOf). It returns the
+// Permissions of all namespaces, and whether they differ from those in b.config. It copies the map before the
+// first change, because a Config is immutable.
 func (b *Builder) syncPermissions() (all map[lb.TenantID]*lb.Permission, changed bool) {
 	all = b.config.Permissions
 	for namespace := range b.dirtyPermissions {

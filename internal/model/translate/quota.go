@@ -115,8 +115,9 @@ func (a *Admission) exclude(key string, why excess) {
 	a.overQuota[key] = why
 }
 
-// sourceNamespaces maps the quotaKey of each target to its namespace in the tenant cluster. That is "" for
-// a Node, even if the group of a Service lists it too.
+// sourceNamespaces maps the quotaKey of each target to its namespace in the tenant cluster. That is "" for a
+// Node, even if the group of a Service lists it too. Admit uses the result to keep one namespace from taking
+// the Tenant's whole target quota.
 func sourceNamespaces(groups []*v1alpha1.TargetGroup) map[string]string {
 	namespaces := map[string]string{}
 	for _, g := range groups {
@@ -131,9 +132,9 @@ func sourceNamespaces(groups []*v1alpha1.TargetGroup) map[string]string {
 	return namespaces
 }
 
-// previouslyAdmitted returns the targets that already fit in the quota according to
-// status.withinQuota. If the status was written without quota fields, for example before the
-// namespace had a Tenant, it returns all targets.
+// previouslyAdmitted returns the targets that already fit in the quota according to status.withinQuota. If the
+// status was written without quota fields, for example before the namespace had a Tenant, it returns all
+// targets. Admit keeps these targets, so that a lower quota or a new target does not interrupt their traffic.
 func previouslyAdmitted(g *v1alpha1.TargetGroup) map[string]bool {
 	s := &g.Status
 	listed := make(map[string]bool, len(s.WithinQuota))

@@ -112,7 +112,8 @@ func headerPatterns(header string, texts []string, expressions *regex.Set) ([]lb
 	return patterns, nil
 }
 
-// alternatives splits an expression such as a|b or (a|b). It leaves more complex ones whole.
+// alternatives splits an expression such as a|b or (a|b). It leaves more complex ones whole. In a block list,
+// each alternative that is plain text can then become a cheap substring match.
 func alternatives(expression string) []string {
 	inner := expression
 	if strings.HasPrefix(inner, "(") && strings.HasSuffix(inner, ")") {

@@ -23,7 +23,9 @@ func (c *ruleConverter) convertClientAuth() error {
 	return nil
 }
 
-// routeClientAuth returns the settings for the rules with clientAuth. It never returns nil.
+// routeClientAuth converts a Route's settings for client certificates, which its rules with clientAuth share.
+// If the settings are missing or invalid, it returns an empty value instead of nil, so that those rules fail
+// closed.
 func (f *validator) routeClientAuth(in *v1alpha1.ClientAuth) *lb.ClientAuth {
 	if in == nil {
 		return &lb.ClientAuth{}

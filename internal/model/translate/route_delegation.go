@@ -23,8 +23,9 @@ func (c *routeConverter) checkDelegation(field, name string) bool {
 	return true
 }
 
-// allowDefaultCertificate lets a host use the hub's default certificate if it cannot match the names of
-// other tenants, or if the hub administrator accepts that.
+// allowDefaultCertificate lets a host use the hub's default certificate if it cannot match the names of other
+// tenants, or if the hub administrator accepts that. That certificate can cover the names of all tenants, so a
+// tenant that served it for another's name could impersonate the owner.
 func (c *routeConverter) allowDefaultCertificate(host lb.VirtualHost, in *v1alpha1.VirtualHost) {
 	scope := &c.out.DefaultCertificate
 	switch {

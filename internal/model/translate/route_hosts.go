@@ -36,7 +36,10 @@ type routeConverter struct {
 	expressions regex.Set
 }
 
-// convert returns nil if nothing of the Route can be served.
+// convert builds the lb.Route from a Route's backends, listeners and hosts, and records the problems. If none
+// of its hosts or listeners can be served, the Route is rejected and the result is nil. The exception is a
+// Route whose unserved hosts restrict access: their refusals must still apply to other hostnames that repeat
+// those hosts.
 func (c *routeConverter) convert() *lb.Route {
 	for i := range c.in.Spec.Backends {
 		c.addBackend(&c.in.Spec.Backends[i])
@@ -88,7 +91,8 @@ func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 	c.out.Backends[RoutePool(c.in, in.Name)] = backend
 }
 
-// addUnlistedHosts must run after addVirtualHost. in can be nil.
+// addUnlistedHosts converts the certificate and default backend for requests whose hostname no Route lists. It
+// does nothing on a LoadBalancer that other tenants share. It must run after addVirtualHost. in can be nil.
 func (c *routeConverter) addUnlistedHosts(in *v1alpha1.UnlistedHosts) {
 	if in == nil || c.shared || len(c.out.Hosts) == 0 {
 		return
@@ -123,6 +127,9 @@ func (c *routeConverter) backendRef(field, name string) lb.BackendID {
 	return lb.BackendID{}
 }
 
+// addVirtualHost converts one entry of spec.virtualHosts, and adds a copy of it to the Route for each of its
+// hostnames. An entry without hostnames serves all other names, which is not allowed on a LoadBalancer that
+// other tenants share. An invalid block list makes the host refuse all requests.
 func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) {
 	host := lb.VirtualHost{
 		Listener:    listenerID(in.Listener),
@@ -175,6 +182,9 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 	}
 }
 
+// addNamedHost adds a host to the Route if its name is valid and the tenant may use it. If the tenant may not,
+// only the refusals for its restricted rules are kept, in Unserved. Another hostname that repeats this host's
+// rules must still refuse those requests.
 func (c *routeConverter) addNamedHost(field string, host lb.VirtualHost, in *v1alpha1.VirtualHost) {
 	if !isHostPattern(host.Name) {
 		c.degrade(field, clusterv1.ReasonInvalid,

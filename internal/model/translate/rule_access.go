@@ -15,6 +15,9 @@ import (
 
 const defaultBurstMultiplier = 5
 
+// convertAuthentication converts the rule's password check and external authenticator. SatisfyAny lets a
+// client pass with only one of those checks or an allowed source range, so it is set only if the rule
+// authenticates.
 func (c *ruleConverter) convertAuthentication() error {
 	if in := c.in.BasicAuth; in != nil {
 		if !isPrintable(in.Realm) || strings.ContainsAny(in.Realm, `"\`) {

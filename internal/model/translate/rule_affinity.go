@@ -82,8 +82,9 @@ func (c *ruleConverter) convertAffinityCookie(in *v1alpha1.AffinityCookie) error
 	return nil
 }
 
-// prepareBackends records on the backends of a rule what the rule needs from them. It returns an error if
-// they cannot provide it.
+// prepareBackends marks the backends of a rule with the features that the rule uses: session affinity,
+// retries, and upgrades such as WebSockets. Data planes configure a backend apart from its rules, so they need
+// the marks there. It returns an error for affinity through a node port, where the Node chooses the Pod.
 func (c *routeConverter) prepareBackends(rule *lb.Rule) error {
 	for _, id := range rule.Destinations() {
 		backend := c.out.Backends[id.Pool]

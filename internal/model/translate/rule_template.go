@@ -22,7 +22,9 @@ func (c *ruleConverter) checkGrowth() error {
 	return nil
 }
 
-// checkMessageTemplates checks the templates whose results the data plane writes into one message.
+// checkMessageTemplates validates the templates, such as "${host}", in a rule's header changes or in the
+// location of its fixed response. It refuses the variables that are not available there, and limits their
+// number to bound the work for each request.
 func checkMessageTemplates(templates ...lb.Template) error {
 	variables := 0
 	for _, template := range templates {

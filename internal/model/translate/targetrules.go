@@ -62,7 +62,9 @@ func (rules *targetRules) touchExcluded(a netip.Addr, old, next targetClaim) {
 	}
 }
 
-// SetLocalAddresses sets the addresses that the proxy's host delivers to itself.
+// SetLocalAddresses sets the addresses that the proxy's host delivers to itself. They decide which targets are
+// the proxy's own host, where tenants may reach only some ports. The namespaces that a change affects are
+// checked again.
 func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
 	for a := range b.targetRules.users {
 		if old := b.targetRules.local; old.Contains(a) != local.Contains(a) || old.IPs[a] != local.IPs[a] {
@@ -199,8 +201,9 @@ func (n *namespace) copiedFrom(m lb.Target) string {
 	return n.targetGroups[m.TargetGroup].object.Labels[v1alpha1.LabelCopiedFromNamespace]
 }
 
-// claimant returns the namespace on whose behalf n uses a target, and that namespace's claim. A copy
-// has no more rights to its address than the original.
+// claimant returns the namespace on whose behalf n uses a target, and that namespace's claim, which decides
+// who gets an address that several Tenants list. The namespace differs from n only if the manager has copied a
+// Tenant's target for a MultiClusterService. Such a copy has no more rights to its address than the original.
 func (b *Builder) claimant(n *namespace, m lb.Target) (string, targetClaim) {
 	from := n.copiedFrom(m)
 	if from == "" {
@@ -217,7 +220,9 @@ func (b *Builder) isOwnAddress(a netip.Addr) bool {
 	return b.targetRules.local.IPs[a] || slices.Contains(b.opts.Addresses, a)
 }
 
-// isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks.
+// isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks. It keeps
+// a tenant that lists the host as a target from reaching the host's daemons. addresses are the targets in
+// question.
 func (b *Builder) isHostPortAllowed(forTenant bool, protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
 	allowed := b.opts.HostTargetPorts
 	if allowed == nil {
@@ -467,7 +472,8 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	return reuseSnapshot(n.served, &next)
 }
 
-// unserved returns the removed targets whose address is in none of the groups.
+// unserved returns the forbidden targets that the proxy uses for no frontend or Route at all, which it reports
+// to the hub. A target that is forbidden for one port can still be in the group of another.
 func unserved(removed []lb.ForbiddenTarget, groups map[lb.GroupID]*lb.Group) []lb.ForbiddenTarget {
 	served := map[netip.Addr]bool{}
 	for _, g := range groups {

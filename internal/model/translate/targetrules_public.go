@@ -96,6 +96,8 @@ func (s publicSockets) reachedBy(p *lb.Pool, protocol lb.Protocol, nodes []netip
 }
 
 // hubNodeFinder returns a function that reports whether a namespace may use an address as a Node of the hub.
+// checkGroup needs to know, because some ports of those Nodes lead back into a load balancer. The function
+// parses each Tenant's list only once.
 func (b *Builder) hubNodeFinder() func(user string, a netip.Addr) bool {
 	nodes := map[string]sets.Set[netip.Addr]{}
 	return func(user string, a netip.Addr) bool {

@@ -30,8 +30,8 @@ type allowlist struct {
 	maxDrain time.Duration
 }
 
-// allowlistFor returns the allowlist of a Tenant, skipping invalid CIDRs. A nil tenant is
-// unrestricted.
+// allowlistFor returns the addresses that a Tenant may use as targets, skipping invalid CIDRs. It keeps the
+// tenant from sending the proxies' traffic into the hub or another cluster. A nil tenant is unrestricted.
 func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	if tenant == nil {
 		return allowlist{unrestricted: true}

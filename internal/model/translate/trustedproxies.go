@@ -61,7 +61,9 @@ func trustedProxies(class *v1alpha1.LoadBalancerClass) (*lb.TrustedProxies, erro
 	return trusted, nil
 }
 
-// forBothFamilies returns the Sources of a frontend behind a proxy, whose clients can have either IP family.
+// forBothFamilies flattens the allowed ranges of both IP families into one list, for a frontend behind a
+// trusted proxy such as a CDN. That proxy can name a client of either family, whatever the frontend's own
+// family is. It returns nil if all clients are allowed.
 func (s sources) forBothFamilies() []netip.Prefix {
 	if s[ipv4] == nil && s[ipv6] == nil {
 		return nil

@@ -118,7 +118,8 @@ func UsesTunnel(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) bool {
 }
 
 // TunnelFailure returns a problem if the targets of a LoadBalancer or Route depend on a tunnel that is not
-// known to work. A cluster that is switching to a tunnel does not depend on it yet. tenant may be nil.
+// known to work. A cluster that is switching to a tunnel does not depend on it yet. tenant may be nil. The
+// manager reports the problem in the object's status, in preference to the target failures that it causes.
 func TunnelFailure(tenant *v1alpha1.Tenant, class string, groups iter.Seq[*v1alpha1.TargetGroup]) *diagnostic.Problem {
 	if tenant == nil || slices.Contains(tenant.Status.TunnelConnectedClasses, class) {
 		return nil

@@ -37,7 +37,9 @@ func (a *arrivals) record(packets uint64) {
 	}
 }
 
-// traffic returns the value of status.announcement.incomingTraffic.
+// traffic reports whether neighbors still send new connections to a proxy that has handed over its addresses,
+// for status.announcement.incomingTraffic. `kubectl fairlead drain proxy` waits until they have stopped. The
+// result is "" if the proxy is not drained, or if it is too early to tell.
 func (a *arrivals) traffic() v1alpha1.IncomingTraffic {
 	switch {
 	case a.drained.IsZero():

@@ -82,7 +82,9 @@ func (b *bgpSessions) setLastResort(addresses map[netip.Addr]bool) {
 	}
 }
 
-// connect opens the sessions. It runs once this proxy knows which routes to advertise.
+// connect opens the BGP sessions, once for each configuration. The Coordinator calls it only when it knows
+// which routes to advertise, because after a graceful restart, a router drops the routes that a new session
+// lacks.
 func (b *bgpSessions) connect() {
 	if b.speaker == nil || b.connected {
 		return
@@ -94,7 +96,8 @@ func (b *bgpSessions) connect() {
 	}
 }
 
-// hasSessionFor reports whether an established session carries the routes of a family.
+// hasSessionFor reports whether an established session carries the routes of a family. Heartbeats carry the
+// result, so that peers leave a BGP route only to a proxy that can attract its traffic.
 func (b *bgpSessions) hasSessionFor(f family) bool {
 	if b.speaker == nil {
 		return false
@@ -150,8 +153,9 @@ func (p *bgpPlan) shareSessionsWith(f family, links []link) {
 	}
 }
 
-// bgpInterface returns the value of bgpPlan.interfaceName: the interface toward the first directly connected
-// router, or else the ProxyPool's first interface, or "".
+// bgpInterface returns the interface on which BGP traffic is expected: the one toward the first directly
+// connected router, or else the ProxyPool's first interface, or "". For BGP addresses, proxies exchange
+// heartbeats and relay connections on its subnets.
 func bgpInterface(pool v1alpha1.ProxyPoolSpec, links []link) string {
 	for _, router := range pool.BGP.Peers {
 		address, _ := netip.ParseAddr(router.Address) // No link contains an invalid address.

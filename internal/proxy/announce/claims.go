@@ -37,7 +37,10 @@ func (s *subnet) claim() membership.Claim {
 	return s.group.Claim()
 }
 
-// claimProblem describes the first claim with the given reaction, which is Followed or Ignored.
+// claimProblem explains a peer's claim in the Proxy's Announcing condition. A claim is a heartbeat's
+// statement that this proxy is fenced or outdated, or that only the peer reaches the hub. reaction selects
+// the claims for which this proxy has given up its addresses (Followed), or those that it disregards
+// (Ignored).
 func (set *subnetSet) claimProblem(reaction membership.Reaction) Problem {
 	for _, s := range set.all {
 		claim := s.claim()
@@ -71,7 +74,8 @@ func (set *subnetSet) claimProblem(reaction membership.Reaction) Problem {
 
 // markContested marks the peers that report the IP or hardware address of another proxy, and records the
 // first such pair in s.conflict. The proxy cannot tell which of two peers is right, so it marks both. It
-// ignores fenced peers.
+// ignores fenced peers. A marked peer is in the relay ring only while its heartbeats arrive, because ARP or
+// NDP answers may come from the other host.
 func (s *subnet) markContested(ownName string, peers []membership.Peer) {
 	s.conflict = Problem{}
 	record := func(first, second string) {

@@ -39,7 +39,8 @@ func (c *Config) unmonitoredPeerAdvertises(s *subnet) bool {
 	return false
 }
 
-// peerCovers reports whether another proxy announces on a subnet that is suitable for an address.
+// peerCovers reports whether another proxy announces on a subnet that is suitable for an address. This proxy
+// then reports no problem if it lacks an interface for the address, because clients can still reach it.
 func (c *Config) peerCovers(a netip.Addr) bool {
 	for _, p := range c.Peers {
 		if p.Fenced {

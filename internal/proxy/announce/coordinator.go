@@ -230,7 +230,8 @@ func (c *Coordinator) Run(ctx context.Context, key *ecdh.PrivateKey) error {
 }
 
 // DrainForRestart leaves the addresses to the peers until Run ends. It does nothing and returns false unless
-// a peer is as fit as this proxy, and can relay the open connections.
+// a peer is as fit as this proxy, and can relay the open connections. It is used before a restart during
+// which HTTP requests would have to wait for this process, for authentication or a tunnel.
 func (c *Coordinator) DrainForRestart() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -353,7 +354,9 @@ func (c *Coordinator) refreshLinks() {
 	c.reconfigure()
 }
 
-// assess gives each subnet the faults of its addresses, and demotes the unusable BGP routes.
+// assess passes a changed verdict to the parts that move addresses away from a faulty proxy. Each subnet gets
+// the faults of its addresses, to compare them with the peers'. BGP routes get a lower preference if the
+// routers must choose instead; see lastResorts.
 func (c *Coordinator) assess() {
 	if !c.faults.refresh(c.options.Fitness) {
 		return
@@ -426,6 +429,8 @@ func (c *Coordinator) localState() membership.Local {
 	}
 }
 
+// localStatus returns how fit this proxy is to announce addresses, before the peers' claims are considered.
+// Among the proxies of a subnet, only those with the best status announce.
 func (c *Coordinator) localStatus() membership.Status {
 	switch {
 	case c.dataplane.Stopped || c.departure != staying:

@@ -35,7 +35,9 @@ func (c *Coordinator) place(r *route) {
 	c.decide(r)
 }
 
-// move withdraws a route and assigns it to a subnet, which may be nil.
+// move withdraws an address from its subnet, and assigns it to subnet to, where it is relayed from now on
+// and, in layer 2 mode, probed for duplicates. to is nil if the address is gone, or if no interface suits it.
+// move does not hand the address to another proxy.
 func (c *Coordinator) move(r *route, to *subnet) {
 	c.routes.withdraw(r)
 	from := r.subnet

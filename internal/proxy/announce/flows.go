@@ -55,7 +55,9 @@ type livePeer struct {
 	subnet netip.Prefix
 }
 
-// configure passes changes of the pool and of this proxy's addresses to the exchange.
+// configure tells the exchange of displaced flows which peers to contact, and from which of this host's
+// addresses. Fenced proxies take no part. The first call also starts the time limit for which a starting
+// proxy waits for its peers' flows.
 func (f *flowTracker) configure(inputs flowInputs, subnets []*subnet) {
 	if f.exchange == nil {
 		return
@@ -96,7 +98,9 @@ func (p Peer) addresses() []netip.Addr {
 	return addresses
 }
 
-// awaitsFlows reports whether this proxy has just started, and lacks the flows of a peer that may be alive.
+// awaitsFlows reports whether this proxy has just started, and still lacks the displaced flows of a peer that
+// may be alive. It announces nothing meanwhile, because it would send those directly forwarded connections to
+// the wrong Node. The wait ends after flowWait.
 func (f *flowTracker) awaitsFlows(subnets []*subnet) bool {
 	if f.exchange == nil || !time.Now().Before(f.waitUntil) {
 		return false
@@ -112,7 +116,8 @@ func (f *flowTracker) awaitsFlows(subnets []*subnet) bool {
 }
 
 // detectLostPeers tells the data plane if a peer has stopped attracting traffic since the last tick. That
-// peer's flows may now arrive here, and the data plane has not seen them.
+// peer's flows may now arrive here, and the data plane has not seen them. Its drains then wait for their
+// timeouts instead of ending early.
 func (f *flowTracker) detectLostPeers(peers []Peer, subnets []*subnet) {
 	if f.exchange == nil {
 		return

@@ -133,7 +133,9 @@ func (h *hostLinks) restrictTo(interfaces []string) {
 	h.layer2 = allowedLinks(h.all, interfaces)
 }
 
-// linkFor returns the link on which a route is announced and relayed, or nil.
+// linkFor returns the subnet and interface on which the proxy announces and relays an address, or nil if it
+// has none. BGP addresses use the interface toward the routers. Layer 2 addresses use the subnet that
+// contains them, or else the first suitable interface that the ProxyPool names.
 func (h *hostLinks) linkFor(r Route, bgpInterface string) *link {
 	if r.Mode != lb.AnnounceLayer2 {
 		return firstLinkOn(h.all, familyOf(r.Address), bgpInterface)
@@ -184,8 +186,9 @@ func (h *hostLinks) describeLayer2() string {
 	return fmt.Sprintf("this host (%s)", list)
 }
 
-// describe returns the host's own addresses for the Proxy status: the first of each interface in each of its
-// subnets. It omits further ones, because an administrator may have added those for load balancers.
+// describe returns the host's own addresses for the Proxy status, so that the manager does not allocate them
+// to load balancers, and peers recognize the host's MAC addresses. It lists only the first of each interface
+// in each subnet, because an administrator may have added further ones for load balancers.
 func (h *hostLinks) describe() []v1alpha1.HostLink {
 	var links []v1alpha1.HostLink
 	for i, l := range h.all {

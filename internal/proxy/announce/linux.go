@@ -116,7 +116,9 @@ func distantAddress(f family) string {
 	return "198.19.255.254"
 }
 
-// DefaultGateways returns at most one gateway for each IP family. It omits link-local ones.
+// DefaultGateways returns the host's default gateways, at most one for each IP family and none that is
+// link-local. The Proxy status lists them, so that the manager does not allocate a router's address to a load
+// balancer.
 func DefaultGateways() []string {
 	var gateways []string
 	for _, f := range []family{ipv4, ipv6} {
@@ -129,7 +131,8 @@ func DefaultGateways() []string {
 }
 
 // HasDefaultRoute reports whether the host has a route to a distant address. It finds out by connecting a UDP
-// socket, which sends no packet.
+// socket, which sends no packet. A host without such a route cannot answer clients in other networks, so it
+// leaves its addresses to peers that have one.
 func (linuxHost) HasDefaultRoute(f family) bool {
 	conn, err := net.Dial("udp", net.JoinHostPort(distantAddress(f), "9"))
 	if err == nil {

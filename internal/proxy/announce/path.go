@@ -77,7 +77,9 @@ func (c *Coordinator) testersFor(a netip.Addr) []tester {
 	return testers
 }
 
-// TestPath implements monitor.Peers.
+// TestPath implements monitor.Peers. It finds out whether a load balancer port fails only on this host: a
+// random peer connects through this proxy, while this proxy connects through the peer. It returns false if
+// canTest accepts no peer, or if the peer's result does not arrive.
 func (c *Coordinator) TestPath(ctx context.Context, port netip.AddrPort, canTest func(netip.Prefix) bool) (monitor.PathResult, bool) {
 	testers := slices.DeleteFunc(c.testersFor(port.Addr()), func(t tester) bool { return !canTest(t.address) })
 	if len(testers) == 0 {

@@ -119,8 +119,9 @@ func (d *duplicateDetector) restart(r *route) {
 	}
 }
 
-// recordClaim records that the host at mac says that it has the address of a route. It returns true
-// if that shows the address to be unique. The caller must then call markUnique.
+// recordClaim handles an ARP or NDP packet in which the host at mac says that it has a load balancer address.
+// If that host is not a proxy, the address is marked as a duplicate. If it is a peer that has already checked
+// for duplicates, this proxy need not: recordClaim returns true, and the caller must call markUnique.
 func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isUnique bool) {
 	if r.subnet.isPeerAnnouncement(r.Address, mac) {
 		// The peer has probed the address already, unless its kernel answers for one that was just added.
@@ -232,7 +233,8 @@ func (d *duplicateDetector) markUnique(r *route) {
 }
 
 // describeForeign adds the foreign addresses to a status: those that this host has never served, and for
-// which another host answered first.
+// which another host answered first. The proxy installs no rules for them, and the manager learns from the
+// status that it has allocated an address that is in use.
 func (d *duplicateDetector) describeForeign(status *Status) {
 	status.Foreign = sets.New[netip.Addr]()
 	var list []string

@@ -63,7 +63,9 @@ func newRouteTable(log *slog.Logger, metrics *Metrics, onChange func()) *routeTa
 	}
 }
 
-// countFrontends updates the routes of the changed frontends, and returns those routes.
+// countFrontends counts how many frontends use each announced address after the changes, because an address
+// is announced only while it has frontends or open connections. It returns the affected routes, for which the
+// caller must decide again. A route here is an address with its announcement mode.
 func (t *routeTable) countFrontends(changes []lb.FrontendChange) []*route {
 	var touched []*route
 	for _, change := range changes {
@@ -141,8 +143,8 @@ func (t *routeTable) hasRouteOn(s *subnet, a netip.Addr) bool {
 	return slices.ContainsFunc(t.routesOf(a), func(r *route) bool { return r.subnet == s })
 }
 
-// updateFailed finds the addresses all of whose frontends the data plane rejected, and reports
-// whether they changed.
+// updateFailed finds the addresses all of whose frontends the data plane rejected, and reports whether they
+// changed. This proxy does not announce those addresses, and tells its peers that it cannot serve them.
 func (t *routeTable) updateFailed(problems []lb.Problem) (changed bool) {
 	rejectedByAddress := map[netip.Addr]int{}
 	for _, p := range problems {
@@ -166,7 +168,9 @@ func (t *routeTable) updateFailed(problems []lb.Problem) (changed bool) {
 	return changed
 }
 
-// closed returns the retired routes that have no open connection. closing is Dataplane.Closing.
+// closed returns the announced addresses that have lost their last frontend, and whose last connection has
+// now closed. Until then, they stay announced so that those connections can finish. closing is
+// Dataplane.Closing.
 func (t *routeTable) closed(closing map[lb.FrontendID]int64) []*route {
 	if len(t.retired) == 0 {
 		return nil
@@ -234,7 +238,8 @@ func (t *routeTable) detach() {
 	}
 }
 
-// countAnnounced returns the number of announced routes, and whether any of them has frontends.
+// countAnnounced returns the number of addresses that this proxy announces, for its status. serving is false
+// if none of them has frontends, which means that a draining proxy has finished handing them over.
 func (t *routeTable) countAnnounced() (announced int32, serving bool) {
 	for _, r := range t.all {
 		if r.protocol == nil {

@@ -122,6 +122,8 @@ func (c *Coordinator) diagnosis(sessions sessionReport) routeDiagnosis {
 }
 
 // hasUnreportedProblem reports whether clients cannot use one of the routes, and the status does not say so.
+// Apply then updates the status at once, so that the proxy does not acknowledge a new load balancer without
+// reporting that it cannot announce its address.
 func (c *Coordinator) hasUnreportedProblem(routes []*route) bool {
 	status := c.status.latest.Load()
 	if status == nil || len(routes) == 0 {

@@ -67,7 +67,8 @@ func (set *subnetSet) pruneRings(keepOwn bool, deleteExcept func(keep ...netip.P
 	return deleteExcept(keep...)
 }
 
-// describe returns the subnets on which the peers should expect this proxy, in order.
+// describe returns the subnets on which this proxy can announce, sorted, for the Proxy status. Peers read
+// them from the hub to learn where to send heartbeats and relayed packets.
 func (set *subnetSet) describe(links *hostLinks) []v1alpha1.AnnouncementSubnet {
 	var subnets []v1alpha1.AnnouncementSubnet
 	for _, s := range set.all {

@@ -186,8 +186,9 @@ func send(ctx context.Context, to chan<- servers, s servers) {
 	}
 }
 
-// resolve looks up the addresses of the fallback and sends them. After a failed lookup, it sends nothing, so
-// Run keeps the previous ones.
+// resolve looks up the cluster's API load balancer, which Run uses as a fallback while no API server is known
+// or healthy, and sends its addresses. After a failed lookup, it sends nothing, so Run keeps the previous
+// ones.
 func (o *Options) resolve(ctx context.Context, to chan<- servers) {
 	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", o.FallbackHost)
 	if err != nil {

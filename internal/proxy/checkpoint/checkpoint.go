@@ -102,7 +102,9 @@ func (f *Writer) Resumed() bool { return f.resumed }
 // replacement.
 func (f *Writer) Frozen() bool { return f.identity.Frozen != "" }
 
-// SetIdentity sets the hub identity that later writes record.
+// SetIdentity sets the hub identity that later writes record: the values with which a restarted proxy detects
+// that the hub was restored or replaced, and whether it was already recovering from that. If the hub's or the
+// Proxy's UID has changed, the next write replaces the whole file, because the header holds them.
 func (f *Writer) SetIdentity(m watch.HubIdentity) {
 	m.Versions = watch.Versions{}
 	if m == f.identity {

@@ -106,7 +106,8 @@ type targetCount struct {
 func (p *pool) checkedGroup() checkedGroup { return checkedGroup{group: p.group, check: p.Check} }
 
 // countTargets counts the pool's targets that are neither draining nor unhealthy, and finds a ready Pod that
-// fails its health check.
+// fails its health check. The monitor counts a pool without a usable target as a fault of this proxy, and
+// names the Pod in a warning.
 func (p *pool) countTargets(statuses lb.HealthStatuses) targetCount {
 	count := targetCount{statuses: statuses}
 	for i := range p.group.Targets {
@@ -150,7 +151,9 @@ func (p *pool) isTunneled() bool { return p.example.TunneledAddress.IsValid() }
 // so if its address is announced, or is behind an external load balancer.
 func isMovable(f *lb.Frontend) bool { return f.Announce != "" || len(f.External) > 0 }
 
-// indexTenants returns an index for each tenant. It reuses the previous ones that are still accurate.
+// indexTenants returns, for each tenant, the monitor's view of which ports and pools are behind each address,
+// and how many usable targets they have. Faults are attributed to addresses with it. It reuses the previous
+// indexes that are still accurate, because a large tenant's takes long to build.
 func indexTenants(config *lb.Config, previous map[lb.TenantID]*index) map[lb.TenantID]*index {
 	indexes := make(map[lb.TenantID]*index, len(config.Tenants))
 	for id := range config.Tenants {
@@ -305,8 +308,9 @@ func newIndex(id lb.TenantID, config *lb.Config, previous map[lb.PoolID]*pool) *
 	return x
 }
 
-// addFrontend indexes a layer 4 frontend: its pools, its port if that is TCP, and its backend if the address
-// is movable.
+// addFrontend records which pools serve a layer 4 frontend, so that the monitor can test them. A TCP port is
+// also recorded for path tests. The pools' faults count against the address only if it is movable, which
+// means that its traffic can move to another proxy.
 func (x *index) addFrontend(f *lb.Frontend) {
 	b := backend{port: f.ID.Socket(), forwarding: f.Forwarding}
 	var pools []*pool
@@ -396,7 +400,9 @@ func (x *index) ensurePool(id lb.PoolID, kind, name string) *pool {
 	return p
 }
 
-// movableFrontends returns one frontend for each movable address on which a Route is served. parent may be nil.
+// movableFrontends returns one frontend for each address that serves a Route and whose traffic can move to
+// another proxy. The faults of the Route's backends count against those addresses. parent is the tenant that
+// has the Route's LoadBalancer, and may be nil.
 func movableFrontends(parent *lb.Snapshot, r *lb.Route) []*lb.Frontend {
 	if parent == nil {
 		return nil

@@ -314,7 +314,9 @@ func (m *Monitor) Assess() (_ verdict.Verdict, addressesChanged bool) {
 	return v, addressesChanged
 }
 
-// updateImpaired recomputes the result of ImpairedAddresses, and calls m.onImpaired if it has changed.
+// updateImpaired recomputes which addresses behind external load balancers this proxy does not fully serve,
+// and calls m.onImpaired if they have changed. A proxy cannot yield such an address to a peer by itself, so
+// it lists them in its status, which the external load balancers follow.
 func (m *Monitor) updateImpaired() {
 	impaired := verdict.ToStatus(m.findings, func(a netip.Addr) bool {
 		return slices.ContainsFunc(m.users[a], func(t *tenant) bool { return t.external[a] })
@@ -435,7 +437,9 @@ func (m *Monitor) assessTenant(t *tenant) map[netip.Addr]verdict.Finding {
 	return findings
 }
 
-// assessBackend returns a fault if every pool of the backend has one, or if its port fails the path test.
+// assessBackend returns a fault if every pool of the backend has one, or if its port fails the path test. A
+// backend is the destination of a layer 4 port, or one destination of a Route. Its fault counts against the
+// address in this proxy's verdict, and can move the address to a peer.
 func (m *Monitor) assessBackend(t *tenant, b backend) verdict.Finding {
 	var f verdict.Finding
 	for _, id := range b.pools {

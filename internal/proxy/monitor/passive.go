@@ -136,7 +136,8 @@ type counter[K comparable] struct {
 	histories map[K]history
 }
 
-// sample reads the totals, and adds the results to trends. A failed read counts as no connections.
+// sample reads a data plane's running totals of completed and failed connections, and records in trends which
+// ports or pools keep failing. Those get warnings and tests. A failed read counts as no connections.
 func (c *counter[K]) sample(trends map[K]trend) error {
 	totals, err := c.read()
 	for key, h := range c.histories {

@@ -257,7 +257,8 @@ func (m *Monitor) confirmAllDrops() {
 	}
 }
 
-// FailedPaths returns the ports that fail the path test only on this proxy, in no particular order.
+// FailedPaths returns the ports that fail the path test only on this proxy, in no particular order. The
+// announcer saves them, so that a faulty proxy does not take its addresses back when it restarts.
 func (m *Monitor) FailedPaths() (ports []lb.FrontendID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

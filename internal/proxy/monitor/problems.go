@@ -204,7 +204,8 @@ func (d *diagnosis) problems(proxy string, slowed map[lb.TenantID]map[lb.Check]b
 	return out
 }
 
-// addSlowedChecks adds a problem for each LoadBalancer that uses a slowed health check and has no other problem.
+// addSlowedChecks warns the LoadBalancers whose health checks run less often than configured, because their
+// tenant exceeds its quota of checks per second. It skips those that already have another problem.
 func addSlowedChecks(problems Problems, id lb.TenantID, t *lb.Snapshot, slowed map[lb.Check]bool) {
 	if len(slowed) == 0 {
 		return
@@ -409,7 +410,9 @@ type refusals struct {
 	limited map[lb.TenantID]time.Time
 }
 
-// update records the tenants whose connections were refused since the last read, whichever load balancer they were for.
+// update records the tenants for which a data plane has refused connections at their shared connection limit
+// since the last read, and remembers them for limitHold. Their load balancers report the limit, and a failed
+// layer 4 path test does not count as a fault of this proxy.
 func (r *refusals) update(usage map[lb.TenantID]dataplane.Usage, now time.Time) {
 	limited := map[lb.TenantID]time.Time{}
 	for id, u := range usage {
@@ -434,7 +437,9 @@ func (m *Monitor) readRefusals() {
 	m.httpRefusals.update(http, time.Now())
 }
 
-// checkReturnPaths records the faulty targets that the data plane reports twice in a row.
+// checkReturnPaths records the targets whose replies do not reach the clients, according to the layer 4 data
+// plane. Their load balancers then report NoReturnPath. A target counts only if it is named in two rounds of
+// Diagnose in a row.
 func (m *Monitor) checkReturnPaths() {
 	d := &m.diagnosis
 	if m.options.Layer4.Targets == nil {
@@ -459,7 +464,8 @@ func (m *Monitor) checkReturnPaths() {
 	d.observedTargets = observed
 }
 
-// repeatedCauses returns the current cause for each address that is in both lists.
+// repeatedCauses returns the current cause for each target that the data plane has reported as faulty twice
+// in a row, so that a momentary fault does not reach a load balancer's conditions.
 func repeatedCauses(previous, current []dataplane.TargetFault) map[netip.Addr]string {
 	wasFaulty := map[netip.Addr]bool{}
 	for _, f := range previous {

@@ -52,9 +52,10 @@ func (m *Monitor) standInsFail(restricted *port) bool {
 	return failing[restricted.tenant] || len(failing) >= sharedMargin
 }
 
-// requestStandIns schedules the tests that standInsFail needs: one port of the same tenant, and one each of
-// sharedMargin other tenants. Go's random map order varies the choice, so a stand-in with broken targets only
-// delays the result.
+// requestStandIns helps to diagnose a failing port whose source ranges keep peers from testing it. It
+// schedules path tests of similar, unrestricted ports instead: one of the same tenant, and one each of
+// sharedMargin other tenants, as standInsFail needs. Go's random map order varies the choice, so a stand-in
+// with broken targets only delays the result.
 func (m *Monitor) requestStandIns(restricted *port) {
 	t := m.tenants[restricted.tenant]
 	if t == nil || time.Now().Before(t.standInsDue[restricted.kind()]) {
@@ -74,8 +75,9 @@ func (m *Monitor) requestStandIns(restricted *port) {
 	}
 }
 
-// requestStandIn schedules a path test of one of t's ports that can stand in for restricted, unless that port
-// is being tested already. It returns false if t has no such port.
+// requestStandIn schedules a path test of one of t's ports in place of restricted, whose source ranges keep
+// peers from testing it. The stand-in must admit all clients, and take the same way through the host. It
+// returns false if t has no such port.
 func (m *Monitor) requestStandIn(t *tenant, restricted *port) bool {
 	for socket, p := range t.ports {
 		if !p.canStandInFor(restricted) || !m.shouldWork(p) {

@@ -102,7 +102,9 @@ func (t *tenant) scheduleTest(id lb.PoolID, why purpose) *test {
 	return t.tests[id]
 }
 
-// TestAll makes every pool count as unchecked until the port for its traffic has been tested.
+// TestAll makes every pool count as unchecked until the port for its traffic has been tested. A starting
+// proxy calls it before it takes addresses from its peers, because passing health checks do not show that it
+// reaches that port.
 func (m *Monitor) TestAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -263,7 +265,9 @@ func (m *Monitor) finishTest(t *tenant, id lb.PoolID, err error) {
 	}
 }
 
-// pickTargets returns random targets that pass their health check. The suspect comes first if it is among those.
+// pickTargets chooses up to targetsPerTest random targets for a test connection, among those that do not fail
+// their health check. suspect is the target whose last test failed. It comes first, so that a lasting failure
+// is not hidden by a working target.
 func pickTargets(p *pool, statuses lb.Health, suspect netip.Addr) []lb.Target {
 	targets := slices.DeleteFunc(lb.Eligible(p.group, p.Pool, statuses), func(target lb.Target) bool {
 		return statuses.Status(p.Check, target.Address) == lb.Unhealthy

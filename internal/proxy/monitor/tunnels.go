@@ -91,7 +91,10 @@ func (d *diagnosis) connectorFailure(ref dataplane.PoolRef) failure {
 	return failure{}
 }
 
-// watchEntries updates tunnels.silentEntries.
+// watchEntries detects that this proxy announces an entry address, at which connectors open their tunnels,
+// while no connector of any tenant answers. The path to this proxy may be broken, so the address is recorded
+// in tunnels.silentEntries, where it counts as a fault and moves to a peer. It stays there for entryTurn
+// after the move.
 func (m *Monitor) watchEntries() {
 	m.mu.Lock()
 	var suspects []netip.Addr
@@ -118,7 +121,9 @@ func (m *Monitor) watchEntries() {
 	m.outdated = m.outdated || !maps.EqualFunc(previous, silent, func(_, _ time.Time) bool { return true })
 }
 
-// addTunnels adds the tunnels that have yet to connect, and the entry addresses.
+// addTunnels adds the state of the tunnels to the verdict. The addresses of a tenant whose tunnel has not
+// connected since the start count as unchecked, so that the peers keep them. An entry address, at which
+// connectors reach the proxies, gets a fault if no connector answers while this proxy has it.
 func (all findings) addTunnels() {
 	for _, id := range all.tunnels.connecting {
 		if t := all.tenants[id]; t != nil {

@@ -15,8 +15,9 @@ import (
 // an Address.
 const retainedGroups, retainedGroupsPerAddress = 32, 2
 
-// excessGroups returns the retained TargetGroups that exceed their namespace's bound or its target
-// quota, preferring to keep old ones. It considers only namespaces in which changes write a
+// excessGroups returns the retained TargetGroups that the proxy must stop using. A retained group was deleted
+// from the hub but still serves traffic, so without a bound, a tenant could exceed its target quota by
+// creating and deleting groups. The oldest are kept. It considers only namespaces in which changes write a
 // TargetGroup: deletions add nothing to the proxy, and losing objects must not stop traffic.
 func (p *Store) excessGroups(changes []watch.Change) (excess []watch.Key) {
 	written := map[string]bool{}

@@ -137,9 +137,9 @@ func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alph
 	return effective == nil // A namespace without a Tenant has no agent to wait for.
 }
 
-// advance applies changes to the objects that the proxy serves. If a change deletes the last
-// LoadBalancer that uses an Address, advance also replaces the proxy's copy of that Address with
-// the hub's.
+// advance applies changes from a restored hub that are safe to serve, and returns those that took effect. If
+// a change deletes the last LoadBalancer that uses an Address, the proxy no longer claims that Address, and
+// advance also replaces its copy with the hub's.
 func (p *Store) advance(changes []watch.Change, touched map[string]bool) (out []watch.Change) {
 	for len(changes) > 0 {
 		done := p.applyChanges(changes)
@@ -182,8 +182,10 @@ func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]b
 	return out
 }
 
-// compare records how the proxy's copy of an Address differs from the hub's. It sets touched for
-// each namespace whose ProxyReport may need an update.
+// compare records how the proxy's copy of an Address differs from that of a restored hub. A holder that only
+// the proxy has becomes a claim, which the ProxyReport lists so that the manager recreates the allocation. A
+// holder that only the hub has is extra, and is not served yet. compare sets touched for each namespace whose
+// ProxyReport may need an update.
 func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	for _, ns := range p.claimsByAddress[k] {
 		touched[ns] = true
@@ -246,8 +248,9 @@ func isAllocated(holders []v1alpha1.Holder, h v1alpha1.Holder) bool {
 	})
 }
 
-// updateClaims rebuilds the entries of p.claims for the touched namespaces. It copies the map, because
-// earlier results of Frozen share it.
+// updateClaims rebuilds p.claims for the touched namespaces. Claims are the addresses that the proxy serves
+// but that a restored hub has not allocated, and ProxyReports pass them to the manager. It copies the map,
+// because earlier results of Frozen share it.
 func (p *Store) updateClaims(touched map[string]bool) {
 	if len(touched) == 0 {
 		return
@@ -267,8 +270,10 @@ func (p *Store) updateClaims(touched map[string]bool) {
 	p.claims = next
 }
 
-// reallocated returns the changes that update the proxy's copies of Addresses that the hub has
-// since allocated to another LoadBalancer or proxy pool.
+// reallocated returns the changes that update the proxy's copies of Addresses that the hub has since
+// allocated to another LoadBalancer or proxy pool. It is for a proxy that has started from a checkpoint and
+// found its Proxy deleted. That checkpoint may be older than the hub, so the proxy gives up those addresses
+// instead of claiming them.
 func (p *Store) reallocated(keys []watch.Key) (out []watch.Change) {
 	for _, k := range keys {
 		o := p.effective[watch.Addresses][k]

@@ -59,7 +59,9 @@ const (
 	diffUrgent
 )
 
-// diff returns the most urgent kind of difference between c and o.
+// diff returns the most urgent kind of difference between c and o. It determines how soon the ProxyReport is
+// rewritten: at once if the manager may be waiting, and with a rate limit if only health or connection counts
+// have changed.
 func (c *content) diff(o *content) difference {
 	if !slices.Equal(c.Rejected, o.Rejected) || !slices.Equal(c.Degraded, o.Degraded) || c.Truncated != o.Truncated ||
 		!slices.Equal(c.UnreachableConnectors, o.UnreachableConnectors) ||

@@ -142,7 +142,8 @@ func (w *Index) Describe(s *State) {
 	}
 }
 
-// setCheck records the health check of a TargetGroup. c is nil if it has none or was deleted.
+// setCheck records the health check of a TargetGroup. c is nil if it has none or was deleted. mergeEntries
+// needs it to tell the group's own check from those of LoadBalancers when it shortens a ProxyReport.
 func (w *Index) setCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	in := w.checks[k.Namespace]
 	switch {

@@ -366,6 +366,7 @@ func (c *Controller) observe(unreachable map[string][]int) (changed bool) {
 
 // reachableTenants returns whether a connector of each tenant answers. It omits an unconnected tenant if that
 // has published no keys, or if the proxy has just started and the connectors may still be about to answer.
+// The monitor counts a tenant that does not answer as a fault, which can move its addresses to a peer.
 func (c *Controller) reachableTenants() map[lb.TenantID]bool {
 	reachable := map[lb.TenantID]bool{}
 	for _, t := range c.plan.tenants {

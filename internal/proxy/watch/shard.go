@@ -98,8 +98,9 @@ func (in *Inbox) resetShard() {
 	in.updateScope()
 }
 
-// countUse updates the counts from which the scope is derived, and marks the scope as outdated if it may have
-// changed. n is 1 if o became known, and -1 if it was forgotten. o may be nil.
+// countUse tracks which namespaces have Routes, or Addresses in this proxy's pool. That determines the scope,
+// which is the part of the hub that the proxy must watch, so countUse marks the scope as outdated if it may
+// have changed. n is 1 if o became known, and -1 if it was forgotten. o may be nil.
 func (in *Inbox) countUse(o Object, n int) {
 	changed := false
 	switch o := o.(type) {
@@ -271,7 +272,9 @@ func (in *Inbox) currentScope() *scope {
 	return in.scope
 }
 
-// waitForScope returns the first scope that satisfies a condition, or the error of ctx.
+// waitForScope blocks until the scope, which says which namespaces and pools this proxy must watch, satisfies
+// a condition. It returns that scope, or the error of ctx. Watches use it to learn when they can start, and
+// when their field selectors are outdated.
 func (in *Inbox) waitForScope(ctx context.Context, satisfies func(*scope) bool) (*scope, error) {
 	for {
 		s := in.currentScope()
@@ -286,9 +289,10 @@ func (in *Inbox) waitForScope(ctx context.Context, satisfies func(*scope) bool) 
 	}
 }
 
-// rescope records that the watch of r continues with other exclusions. It delivers added, the objects that
-// only the previous watch excluded, and a deletion for each object that is now excluded. The caller must hold
-// in.mu.
+// rescope updates the known objects when the proxy's shard has changed, and the watch of r continues with a
+// field selector that excludes other namespaces or pools. That watch sends no events for the difference, so
+// rescope delivers added, the objects that only the previous watch excluded, and a deletion for each object
+// that is now excluded. The caller must hold in.mu.
 func (in *Inbox) rescope(r Resource, excluded sets.Set[string], added []Object) {
 	b := listBatch(r, added, "")
 	b.isList = false

@@ -71,7 +71,9 @@ func (w *shardWatch) list(ctx context.Context, o metav1.ListOptions) (runtime.Ob
 	return list, w.checkRefusal(err)
 }
 
-// watch opens a watch with the current exclusions, and ends it when they change.
+// watch opens the reflector's watch, with a field selector that excludes the namespaces or pools outside the
+// proxy's shard. The watch ends when the shard changes. The next call then fetches only the newly included
+// objects, instead of listing everything again.
 func (w *shardWatch) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	excluded, err := w.nextExcluded(ctx)
 	if err != nil {

@@ -66,7 +66,8 @@ type batch struct {
 
 func (b *batch) empty() bool { return b.version == "" && b.objects == nil }
 
-// merge adds the later batch next to b. A full list replaces everything before it.
+// merge adds the later watch events in next to b. The Inbox collects events this way while it checks whether
+// the hub was restored or replaced. A full list replaces everything before it.
 func (b *batch) merge(next batch) {
 	if next.isList || b.empty() {
 		*b = next

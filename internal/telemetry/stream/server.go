@@ -69,8 +69,9 @@ func NewServer(cfg *rest.Config, endpoint Endpoint, handler Handler) (*Server, e
 	}, nil
 }
 
-// HTTPHandler returns a handler whose streams end when ctx is done. While active returns false, it
-// makes clients try another replica.
+// HTTPHandler returns the handler that accepts WebSocket streams of traffic counters and access logs. The
+// streams end when ctx is done. While active returns false, as it does on a manager that is not the leader,
+// the handler answers 421, which makes clients try another replica.
 func (s *Server) HTTPHandler(ctx context.Context, active func() bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {

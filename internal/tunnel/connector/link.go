@@ -174,7 +174,8 @@ func (l *link) Read(packets [][]byte, sizes []int, offset int) (int, error) {
 	return n, nil
 }
 
-// load copies an outgoing packet of the stack into l.segments, from which Read takes it segment by segment.
+// load takes one outgoing packet from the gVisor stack, and copies it into l.segments. A TCP packet can be
+// far larger than the tunnel's MTU, so Read passes it to WireGuard one segment at a time.
 func (l *link) load(packet *stack.PacketBuffer) {
 	defer packet.DecRef()
 	l.endpoint.queuedBytes.Add(-int64(packet.Size()))

@@ -154,7 +154,8 @@ func configureLink(link netlink.Link, config tunnel.ServerConfig) error {
 	return errors.Join(errs...)
 }
 
-// checkRoutes fails unless the host sends aliases to an interface.
+// checkRoutes fails unless the kernel routes aliases to the tunnel's interface, with the expected source
+// address. It detects routes that another program has deleted, and policy routing rules that take precedence.
 func checkRoutes(link netlink.Link, config tunnel.ServerConfig) error {
 	for _, source := range sources(link.Attrs().Name, config) {
 		routes, err := netlink.RouteGet(tunneladdr.OnLane(source, 1).AsSlice())

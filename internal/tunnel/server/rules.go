@@ -238,7 +238,9 @@ func (r *rules) replace(config tunnel.ServerConfig, lanes map[netip.Prefix]int) 
 	return nil
 }
 
-// elements returns the contents of the table's sets for the given selected lane of each tenant's block.
+// elements returns the contents of the tunnel table's sets. lanes maps each tenant's block of aliases to the
+// connector that gets its new connections. secondLane lists the blocks that use connector 1, and sameBlock
+// lets a rule check that an ICMP error refers to a connection of the tenant that sent it.
 func (r *rules) elements(lanes map[netip.Prefix]int) map[*nft.Set][]nft.Element {
 	elements := map[*nft.Set][]nft.Element{}
 	for block, lane := range lanes {

@@ -451,7 +451,8 @@ func (s *Server) Unreachable() map[string][]int {
 }
 
 // Limited returns a target of each Service that has recently lost connections to a full connector. It has the
-// aliases in their IPv4 form on lane 0.
+// aliases in their IPv4 form on lane 0. The proxy's monitor uses them to report the limit on the affected
+// LoadBalancers and Routes.
 func (s *Server) Limited() map[netip.AddrPort]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

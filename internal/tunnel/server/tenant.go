@@ -255,8 +255,9 @@ func (t *tenant) steer() (routes []wgtypes.PeerConfig) {
 	return routes
 }
 
-// admit returns the tenants by block, without the blocks and keys that are invalid or already taken.
-// It also returns the namespaces of the tenants that have no block.
+// admit decides which tenants get a tunnel, so that none can take over another's traffic by reusing its block
+// of aliases or its WireGuard key. The older tenant keeps either. A tenant with an invalid or duplicate block
+// is refused, and a duplicate key is only omitted.
 func admit(config tunnel.ServerConfig) (admitted map[netip.Prefix]tunnel.Tenant, refused []string) {
 	admitted = make(map[netip.Prefix]tunnel.Tenant, len(config.Tenants))
 	taken := map[tunnel.Key]bool{{}: true, config.PrivateKey.PublicKey(): true}

@@ -79,7 +79,8 @@ type PeerState struct {
 	Endpoint netip.AddrPort
 }
 
-// Peers returns the state of each peer.
+// Peers returns how many bytes have arrived from each WireGuard peer, and from where. A connector uses that
+// to see which of a proxy's keys is in use, and which of its endpoints works.
 func (d *Device) Peers() (map[wgtypes.Key]PeerState, error) {
 	dump, err := d.IpcGet()
 	if err != nil {

@@ -119,7 +119,9 @@ func (r *Source) Ensure(ctx context.Context) error {
 	return r.err
 }
 
-// Reconcile creates, updates or deletes the Service.
+// Reconcile maintains the Service with which proxies test direct forwarding to the Nodes. It keeps the Service
+// while a LoadBalancer requests direct forwarding, and deletes it only after linger, because proxies continue
+// to probe for a while and would remember a failure.
 func (r *Source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()

@@ -64,7 +64,8 @@ func sliceLabels() map[string]string {
 	return map[string]string{discoveryv1.LabelServiceName: Name, discoveryv1.LabelManagedBy: manager}
 }
 
-// slicesOf returns the EndpointSlices that make each Node its own endpoint of s. Their port
+// slicesOf returns the EndpointSlices that make each Node its own endpoint of the probe Service s. A Node then
+// answers the proxies' test of direct forwarding from kube-proxy's health port, without any Pod. That port
 // takes precedence over the targetPort of s.
 func slicesOf(s *v1.Service, nodes []v1.Node, kubeProxyPort uint16) (all []*discoveryv1.EndpointSlice) {
 	for _, family := range s.Spec.IPFamilies {

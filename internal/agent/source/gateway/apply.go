@@ -15,7 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// apply calls write for each hub object of the pass's subjects, after those that it refers to.
+// apply calls write for each hub object that this run of the reconciler (pass) must create, update or delete.
+// RouteCertificates and TargetGroups go first, because LoadBalancers and Routes refer to them. If the time runs
+// out before all of those were attempted, the rest waits for the next pass.
 func (p *reconcilePass) apply(ctx context.Context, write func(*reconcilePass, context.Context, syncer.Change)) {
 	dependencies := p.dependencyChanges()
 	changes := slices.Concat(p.obsoleteRouteChanges(), p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), p.routeChanges())
@@ -50,7 +52,9 @@ func changeID(change syncer.Change) objectID {
 	return idOf(change.Desired)
 }
 
-// writeUnlessWaiting makes a change, unless the hub has rejected it and its retry is not due.
+// writeUnlessWaiting makes a change in the hub, unless the hub has rejected the same change and its retry is
+// not due. One reconciler handles all Gateway API objects, so any event would otherwise repeat the rejected
+// write.
 func (p *reconcilePass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 	id := changeID(change)
 	if wait := p.retries.Remaining(id, change); wait > 0 {

@@ -78,7 +78,9 @@ func (b *binding) addBackend(ref gwv1.BackendObjectReference, traffic visibility
 	return name
 }
 
-// useBackend adds a backend with its BackendTLSPolicy to the binding, and returns its name.
+// useBackend adds a Service port to the backends of the route's hub Route, and returns the name by which rules
+// refer to it. If the proxy sees the traffic in plaintext, the Service's BackendTLSPolicy applies. An invalid
+// policy makes the backend unusable, so that its traffic is never sent unencrypted.
 func (b *binding) useBackend(used backend, traffic visibility) (string, *diagnostic.Problem) {
 	port := used.port
 	name := portName(port.service, port.port)

@@ -45,8 +45,9 @@ func (b *binding) hubID() hubID {
 	return hubID{b.hubName(), routing.OriginOf(b.route.kind, keyOf(b.route))}
 }
 
-// translate converts the rules and attaches them to the selected listeners. It checks the references
-// even if there are no such listeners, because the status reports them.
+// translate converts one route for one Gateway, and attaches it to the listeners that accept it. The result is
+// virtual hosts for the hub's Route or, for a TCPRoute or UDPRoute, weighted backends for the LoadBalancer. It
+// checks the references even if no listener accepts the route, because the status reports them.
 func (b *binding) translate() {
 	var rules []v1alpha1.RouteRule
 	if b.route.kind == kindHTTP || b.route.kind == kindGRPC {

@@ -48,7 +48,9 @@ func (s *source) listCompanions(ctx context.Context, original string) (map[synce
 	return syncer.List[*v1.Service](ctx, s.Tenant, &v1.ServiceList{}, client.MatchingFields{companionIndex: original})
 }
 
-// collect deletes the certificates, TargetGroups and companion Services that the pass's subjects do not need.
+// collect deletes the RouteCertificates, TargetGroups and companions (extra NodePort Services) that Gateways
+// and routes no longer need. A proxy may still use them through an older Route, so it waits until they have
+// been unused for unusedPeriod, and the proxies have applied all Routes.
 func (p *reconcilePass) collect(ctx context.Context) {
 	expired := p.trackUnused(allGateways, p.model.unusedByGateways())
 	for subject := range p.model.affected {
@@ -74,7 +76,8 @@ func (p *reconcilePass) collect(ctx context.Context) {
 	})
 }
 
-// unusedByService returns the TargetGroups and companions of a Service that none of its ports needs.
+// unusedByService returns the TargetGroups and companions (extra NodePort Services) that the agent created for
+// the backend Service subject, and that no route needs anymore. collect deletes them after a delay.
 func (p *reconcilePass) unusedByService(ctx context.Context, subject reference) (unused []client.Object, err error) {
 	podSets := sets.New[string]()
 	companionNames := sets.New[string]()

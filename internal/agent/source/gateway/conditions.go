@@ -67,9 +67,9 @@ func (c *conditionList) addTrueUnless(conditionType string, problem *diagnostic.
 	}
 }
 
-// addProgrammed adds a condition that says whether the proxies serve the object. If they do, its message
-// is that of warning, which may be nil. The condition stays true while the hub applies a change to
-// another object.
+// addProgrammed adds a condition that says whether the proxies serve the object. If they do, its message is
+// that of warning, which may be nil. A condition that is true for the object's generation stays true while the
+// agent merely waits for the hub, so that an edit of a related object does not make it flap.
 func (c *conditionList) addProgrammed(conditionType string, problem, warning *diagnostic.Problem) {
 	if problem == nil {
 		c.add(conditionType, metav1.ConditionTrue, conditionProgrammed, ptr.Deref(warning, diagnostic.Problem{}).Message)

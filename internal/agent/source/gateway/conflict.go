@@ -5,8 +5,9 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// resolveConflicts rejects the listeners that are not distinct, and the parents that are left without
-// any. A listener wins against those of later parents. Within a parent, none wins.
+// resolveConflicts rejects the listeners of a Gateway and its ListenerSets (the parents) that share a port and
+// have incompatible protocols or the same hostname. The Gateway wins against its ListenerSets, and an older
+// ListenerSet against newer ones. Within one parent, none wins. A parent without a usable listener is rejected.
 func (g *gateway) resolveConflicts() {
 	taken := map[socket][]*listener{}
 	for _, p := range g.allParents() {
@@ -67,7 +68,8 @@ func (l *listener) conflictWith(others []*listener) *diagnostic.Problem {
 	return nil
 }
 
-// checkServable returns why none of the listeners of p can be served.
+// checkServable returns why the Gateway or ListenerSet p must be rejected as a whole, or nil if at least one of
+// its listeners is usable.
 func (p *parent) checkServable() *diagnostic.Problem {
 	if p.gateway.rejected != nil {
 		return problemf(gwv1.ListenerSetReasonParentNotAccepted, "Gateway %s is not accepted; see its status", keyOf(p.gateway))

@@ -38,7 +38,9 @@ type desired struct {
 	earlier postponements
 }
 
-// desired returns the hub objects. The Service ports must have been resolved.
+// desired returns the LoadBalancers of all Gateways, and the hub Routes for their listeners and for the routes
+// that have changed. A rejected Gateway keeps its LoadBalancer without ports. resolvePorts must have found the
+// targets of the backends.
 func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earlier postponements) *desired {
 	d := &desired{
 		nodePortWait:  nodePortWait,
@@ -79,7 +81,8 @@ func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earli
 // allow lets o refer to the hub objects of an origin.
 func (d *desired) allow(o client.Object, origin string) { d.origins[o] = append(d.origins[o], origin) }
 
-// withoutPorts returns the desired state for an existing LoadBalancer that only keeps its address.
+// withoutPorts returns the desired state for a LoadBalancer that must serve no traffic but keep its address,
+// for example because its Gateway is invalid or missing. Deleting it would release the address.
 func withoutPorts(current *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	annotations := map[string]string{}
 	for _, key := range []string{v1alpha1.AnnotationOrigin, v1alpha1.AnnotationOriginUID, v1alpha1.AnnotationClass} {
@@ -120,7 +123,9 @@ func (d *desired) addLoadBalancer(g *gateway) {
 	}
 }
 
-// publishedAddresses gives a LoadBalancer that was lost in a hub restore its addresses back.
+// publishedAddresses returns spec.publishedAddresses for the Gateway's LoadBalancer. A new LoadBalancer gets
+// the IP addresses in the Gateway's status, so that one that was lost in a hub restore gets them back. An
+// existing one keeps its value.
 func (g *gateway) publishedAddresses() (addresses []string) {
 	if g.current != nil {
 		return g.current.Spec.PublishedAddresses
@@ -155,7 +160,9 @@ func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backe
 	return backends
 }
 
-// addListenerRoutes adds a Route for each parent that has HTTP, HTTPS or TLS listeners.
+// addListenerRoutes adds a hub Route without rules for the Gateway and for each of its ListenerSets. It tells
+// the proxies the hostnames, certificates and TLS settings of their HTTP, HTTPS and TLS listeners, to which the
+// Routes with rules refer.
 func (d *desired) addListenerRoutes(g *gateway) {
 	for _, p := range g.allParents() {
 		var listeners []v1alpha1.RouteListener

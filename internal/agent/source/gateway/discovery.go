@@ -222,6 +222,9 @@ func (s *source) probe(ctx context.Context, kind Kind) error {
 	return s.TenantLive.List(ctx, kind.newList(), client.Limit(1))
 }
 
+// watchKind starts to watch a Gateway API kind whose CRD is installed, and returns once it is cached. For
+// Gateways, it also watches ConfigMaps (CA certificates) and Namespaces (selectors), and records observed
+// deletions, because the LoadBalancer of a Gateway that merely vanishes keeps its address for a while.
 func (s *source) watchKind(ctx context.Context, c cache.Cache, kind Kind) error {
 	if kind.Name == kindGateway {
 		// A cluster without Gateway API needs no cache of these.

@@ -100,8 +100,9 @@ func (c *convertedRule) dropMatch(rule *v1alpha1.RouteRule, matchErr error) {
 // firstError returns the first error that is not nil. A route's status describes one for each rule.
 func firstError(errs ...error) error { return cmp.Or(errs...) }
 
-// actions converts all of a rule but its matches. It continues after an error, because the status also
-// reports invalid references.
+// actions converts what a rule of an HTTPRoute or GRPCRoute does with a request: its filters, backends,
+// timeouts and RoutePolicies. The caller adds the matches, and makes the rule fail its requests after an error.
+// actions continues after an error, because the status also reports invalid references.
 func (b *binding) actions(in gwv1.HTTPRouteRule) (v1alpha1.RouteRule, error) {
 	var rule v1alpha1.RouteRule
 	errs := []error{checkSupported(in)}

@@ -112,9 +112,9 @@ func (p *routePolicy) authenticator() reference {
 	return reference{kindService, targetKey(p, new(gwv1.Namespace(ref.Namespace)), gwv1.ObjectName(ref.Name))}
 }
 
-// applyListenerAuth adds the authentication that the Gateway's owner requires. A rule has room for one
-// password file and one authenticator, and neither owner's may be dropped. After an error, the rule must
-// fail its requests.
+// applyListenerAuth adds to a route's rule the authentication that the Gateway's owner requires with a
+// RoutePolicy. A rule has room for one password file and one authenticator. If the route has a different one,
+// it returns an error instead of dropping either, and the rule must fail its requests.
 func (b *binding) applyListenerAuth(rule *v1alpha1.RouteRule, l *listener) error {
 	policies := slices.DeleteFunc(slices.Clone(l.policies), func(p *routePolicy) bool { return p.exempts(b.route) })
 	var required v1alpha1.RouteRule

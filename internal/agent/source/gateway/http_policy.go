@@ -79,7 +79,8 @@ func (b *binding) applyPolicy(rule *v1alpha1.RouteRule, p *routePolicy) {
 	rule.Affinity = p.settings.Affinity
 }
 
-// allowRanges narrows the clients of rule to those in ranges. An empty list allows all.
+// allowRanges adds the allow list of a RoutePolicy to rule. A client must pass the lists of all policies, such
+// as the route's and the Gateway's, so the rule keeps only their intersection. Empty ranges allow all clients.
 func allowRanges(rule *v1alpha1.RouteRule, ranges []string) {
 	if len(ranges) == 0 {
 		return

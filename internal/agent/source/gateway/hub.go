@@ -92,6 +92,8 @@ func owned(o client.Object) bool {
 	return false
 }
 
+// readHub reads the hub objects that the agent has written for Gateway API, and ignores those of other sources.
+// The result is the current state with which the reconciler compares the desired objects.
 func readHub(ctx context.Context, from client.Reader, namespace string) (*hubState, error) {
 	hub := &hubState{
 		loadBalancers: map[string]*clusterv1.LoadBalancer{},

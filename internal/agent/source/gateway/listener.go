@@ -144,8 +144,9 @@ func (l *listener) restrictKinds() {
 	}
 }
 
-// commonHostnames returns the hostnames that both l and a route serve, and whether there are any. An
-// empty list stands for all names.
+// commonHostnames returns the hostnames that a route serves on listener l, and whether it can attach to l at
+// all. If a wildcard on one side covers a name on the other, the more specific one counts. An empty list stands
+// for all names.
 func (l *listener) commonHostnames(ofRoute []gwv1.Hostname) (names []string, found bool) {
 	own := l.declared.Hostname
 	if len(ofRoute) == 0 && own == "" {

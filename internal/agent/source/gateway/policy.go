@@ -71,8 +71,9 @@ func (p *policy) sectionsOf(s *v1.Service) (sections []string) {
 	return sections
 }
 
-// usePolicy returns the policy for a Service port, or nil. A policy for the port wins against one for the
-// whole Service. Otherwise, the oldest wins. It reports to all policies that it considers.
+// usePolicy returns the BackendTLSPolicy that says how proxies encrypt the traffic to a Service port, or nil. A
+// policy for the port wins against one for the whole Service. Otherwise, the oldest wins. It records the result
+// for the status of each policy that it considers.
 func (b *binding) usePolicy(s *v1.Service, portName string) *policy {
 	winners := map[string]*policy{}
 	for _, p := range b.model.servicePolicies[keyOf(s)] {

@@ -55,7 +55,8 @@ func (p *policyReports) isUsedBy(g *gateway) bool {
 	return p.byGateway[g] != nil && len(p.byGateway[g].users) > 0
 }
 
-// problemOn returns the problem of a Gateway that uses the policy, or else that of its oldest route with one.
+// problemOn returns the problem to show in the policy's status.ancestors entry for g, or nil. The entry has
+// room for one, so it prefers the problem of the Gateway itself, and then that of its oldest route.
 func (p *policyReports) problemOn(g *gateway) *diagnostic.Problem {
 	problems := p.byGateway[g].problems
 	if len(problems) == 0 {

@@ -57,9 +57,10 @@ type preview struct {
 	verdicts map[string]*Verdict
 }
 
-// Preview translates the Gateways of all classes as the agent would. It returns the verdicts by names such
-// as "HTTPRoute shop/web". It assumes that the move removes parametersRef and the ExtensionRef filters of
-// rules, and reports what is lost with them.
+// Preview predicts for the command migrate check what would stop working or change if Fairlead served the
+// Gateways of all classes. It translates them as the agent would, without writing anything, and returns the
+// verdicts by names such as "HTTPRoute shop/web". It assumes that the move removes parametersRef and the
+// ExtensionRef filters of rules, and reports what is lost with them.
 func Preview(in PreviewInput) map[string]*Verdict {
 	p := &preview{
 		model:    newModel(in.reader(), &hubState{}, previewDefaults{}),

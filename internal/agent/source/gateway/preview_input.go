@@ -31,7 +31,9 @@ type PreviewInput struct {
 	Tunnel bool
 }
 
-// reader returns an input that assumes the best of the objects that it does not know.
+// reader lets a migration preview read Services and Namespaces from in, in place of the agent's caches.
+// Manifests are often incomplete, so it assumes that the objects which it cannot know are suitable, instead of
+// reporting them as missing.
 func (in PreviewInput) reader() *input {
 	services := map[syncer.Key]*v1.Service{}
 	for i := range in.Services {
@@ -96,7 +98,9 @@ func decode(o *unstructured.Unstructured) (client.Object, error) {
 	return nil, nil
 }
 
-// withoutExtensions returns a copy of a route without the ExtensionRef filters of its rules.
+// withoutExtensions returns a copy of a route without the ExtensionRef filters of its rules. A migration
+// preview checks this copy, because Fairlead fails such a rule as a whole, which would hide its other problems.
+// The preview reports the filters separately.
 func withoutExtensions(route client.Object) client.Object {
 	route = route.DeepCopyObject().(client.Object)
 	switch o := route.(type) {

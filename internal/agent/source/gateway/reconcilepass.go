@@ -99,8 +99,9 @@ type task[T any] struct {
 	item    T
 }
 
-// inParallel calls do for the tasks, and reports whether it started all calls within writeBudget. It
-// leaves the others to the next pass.
+// inParallel calls do concurrently for tasks such as API writes, and reports whether it started all of them. It
+// starts none after writeBudget, so that a large batch does not delay status updates, and requests another run
+// of the reconciler (pass) for the rest.
 func inParallel[T any](ctx context.Context, p *reconcilePass, tasks []task[T], do func(*reconcilePass, context.Context, T)) bool {
 	budget, cancel := context.WithTimeout(ctx, writeBudget)
 	defer cancel()

@@ -51,8 +51,9 @@ func (r resolution) sameForRoutes(other resolution) bool {
 		slices.Equal(r.Problems, other.Problems)
 }
 
-// resolvePorts finds the targets of the affected Services, and adds the routes to the pass for which that
-// makes a difference. Ports that need no write go first, so that slow writes delay only their own routes.
+// resolvePorts finds the node ports or Pods of the backend Services that this run of the reconciler (pass)
+// covers. If the result for a port has changed, it adds the port's routes to the pass, so that their hub Routes
+// and status follow. Ports that need no write go first, so that slow writes delay only their own routes.
 func (p *reconcilePass) resolvePorts(ctx context.Context) {
 	var known, others []task[*servicePort]
 	before := map[*servicePort]resolution{}

@@ -154,7 +154,9 @@ type attachedPolicies struct {
 	overruled map[string]error
 }
 
-// attachPolicies returns the policies of r on g, or those of g if r is nil. sections names the listeners or rules.
+// attachPolicies finds the RoutePolicies that target route r on Gateway g, or g itself if r is nil. sections
+// holds the names of the target's rules or listeners, which a policy can select with sectionName. It also
+// records the results for the policies' status, and that the hub needs their password files.
 func (m *model) attachPolicies(g *gateway, r *route, sections []string) attachedPolicies {
 	target := reference{kindGateway, keyOf(g)}
 	if r != nil {
@@ -180,7 +182,9 @@ func (m *model) attachPolicies(g *gateway, r *route, sections []string) attached
 	return attached
 }
 
-// add attaches p to the section that ref names, and returns why its settings do not apply there.
+// add attaches p to the listener or rule (section) that ref names, or to the whole target. It returns the
+// problem for the status of p if its settings do not apply. If p names an unknown section or loses against an
+// older policy, and a restriction would be lost, it also records that the affected traffic must be refused.
 func (a *attachedPolicies) add(p *routePolicy, ref policyv1.TargetReference, sections []string) *diagnostic.Problem {
 	consequence := ""
 	if p.restricts() {
@@ -250,7 +254,9 @@ func (m *model) attachGatewayPolicies(g *gateway) {
 	}
 }
 
-// usePolicies sets the policies of l, or closes it if it cannot enforce them.
+// usePolicies gives listener l the RoutePolicies of its Gateway that apply to section, which is its name or
+// wholeTarget. If a restriction cannot be enforced, because its policy is invalid or l does not serve HTTP, it
+// makes l refuse all traffic instead of serving it unprotected.
 func (l *listener) usePolicies(attached attachedPolicies, section string) {
 	policies, err := attached.forSection(section)
 	if err != nil {

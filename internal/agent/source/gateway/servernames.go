@@ -9,7 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
-// serverNamesOf returns the names that a TLSRoute has on l, with "" for all unlisted names.
+// serverNamesOf returns the names that a TLSRoute has on l, with "" for all unlisted names. Proxies give each
+// name to the oldest TLSRoute, so the agent tracks the names to tell the others in their status.
 func (l *listener) serverNamesOf(r *route) []string {
 	if r.kind != kindTLS {
 		return nil

@@ -18,7 +18,9 @@ import (
 // servesHosts reports whether the routes of l get virtual hosts.
 func (l *listener) servesHosts() bool { return l.hasPort() && l.invalid == nil && !l.isLayer4() }
 
-// fitsInRoute reports whether one Route can hold the virtual hosts for rules. It builds none of them.
+// fitsInRoute reports whether one hub Route can hold the rules of a route. The Route repeats them for each
+// listener and each chunk of hostnames, so a small route can become huge. fitsInRoute therefore estimates the
+// size without building the virtual hosts.
 func (b *binding) fitsInRoute(rules []v1alpha1.RouteRule, listeners []*listener) bool {
 	rulesBytes := jsonsize.Estimate(rules, routespec.MaxRulesBytes)
 	var hosts, bytes int

@@ -69,7 +69,8 @@ func (s *source) Controllers() []syncer.Controller {
 	return []syncer.Controller{{Name: "gateways", Reconciler: s, Workers: 1, Watches: s.watches()}}
 }
 
-// Reconcile runs a whole pass.
+// Reconcile syncs the Gateway API objects that have changed: it writes their hub objects, deletes unused ones,
+// and updates their status. The controller has one key for all objects. This package calls one such run a pass.
 func (s *source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	s.passMu.Lock()
 	defer s.passMu.Unlock()
@@ -84,8 +85,9 @@ func (s *source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.
 	return reconcile.Result{RequeueAfter: s.agenda.nextDelay()}, s.agenda.err()
 }
 
-// Resync runs a pass only up to the writes to the hub. Proxies wait for it before they accept any of the
-// tenant's changes, so it must not depend on status writes or on objects that the hub always rejects.
+// Resync writes the hub objects for all Gateways and routes again after the hub was restored or replaced, and
+// reports whether nothing was left to write. Proxies wait for it before they accept any of the tenant's
+// changes, so it must not depend on status writes or on objects that the hub always rejects.
 func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
 	s.passMu.Lock()
 	defer s.passMu.Unlock()
@@ -108,8 +110,9 @@ func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
 	return !s.agenda.isIncomplete(), s.agenda.err()
 }
 
-// hasNoGateways reports whether a resync can end although discovery has not succeeded. With a Gateway of
-// Fairlead it cannot, because proxies would replace its routes with the restored ones, or with none.
+// hasNoGateways lets a resync after a hub restore finish while the agent cannot watch the Gateway API kinds
+// yet. It asks the API server, and returns true if every Gateway belongs to another controller. Otherwise, the
+// resync must wait, because proxies would replace Fairlead's routes with the restored ones, or with none.
 func (s *source) hasNoGateways(ctx context.Context) (bool, error) {
 	var classes gwv1.GatewayClassList
 	if err := s.TenantLive.List(ctx, &classes); client.IgnoreNotFound(err) != nil {

@@ -72,8 +72,9 @@ func (p *reconcilePass) writeProblem(desired, current client.Object) *diagnostic
 	return waitingForHub()
 }
 
-// conditionProblem returns why a condition of a hub object is not true. It hides the reasons that every
-// change goes through until they have lasted for syncer.ReportDelay.
+// conditionProblem converts a condition of a hub object to a problem for the status of a Gateway or route, or
+// to nil if it is true. Every change passes through some false conditions, so it reports a transient reason
+// only as waiting until that has lasted for syncer.ReportDelay.
 func (p *reconcilePass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
 	condition := conditions.Current(list, conditionType, o.GetGeneration())
 	if condition == nil {

@@ -113,7 +113,8 @@ func (p *reconcilePass) attachmentProblem(a attachment) (problem, warning *diagn
 	return p.loadBalancerProblem(b.gateway)
 }
 
-// nodePortProblem returns a problem while the agent waits for the node port of a backend.
+// nodePortProblem returns a Pending problem while the agent waits for kube-proxy to open the node port of a
+// backend. It keeps the route's Programmed condition from becoming true while requests would still fail.
 func (p *reconcilePass) nodePortProblem(b *binding) *diagnostic.Problem {
 	waits := p.opensNodePort(b)
 	for _, used := range b.backends {

@@ -11,7 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
-// tightensLoadBalancer reports whether next refuses connections that current forwards. current may be nil.
+// tightensLoadBalancer reports whether next refuses connections that current forwards. current may be nil. An
+// update normally waits until its backends are ready, but such a one must be written at once.
 func tightensLoadBalancer(current, next *clusterv1.LoadBalancer) bool {
 	if current == nil {
 		return false

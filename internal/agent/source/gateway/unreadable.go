@@ -19,9 +19,9 @@ const (
 // removeUnknown is the remedy for an unknown field, whose removal could open a route to everyone.
 const removeUnknown = "remove it, but first replace it with a RoutePolicy if it restricts access"
 
-// checkReadable returns a problem if the client had to remove a field from o. Such an object stays in the
-// model and refuses its traffic, which might otherwise reach a backend without its restrictions. The caller
-// must also call checkEntryKnown for each listener, and for each rule of an HTTPRoute or GRPCRoute.
+// checkReadable returns a problem if the agent could not decode a field of o, because it is unknown or has an
+// unusable value. The field may be a restriction, so such an object stays in the model and refuses its traffic.
+// The caller must also call checkEntryKnown for each listener, and for each rule of an HTTPRoute or GRPCRoute.
 func checkReadable[Reason ~string](reason Reason, kind string, o client.Object) *diagnostic.Problem {
 	if field := gatewayapi.UnreadableField(o); field != "" {
 		return problemf(reason, "the value of %s in %s %s is out of range or has the wrong type; correct it", field, kind, o.GetName())

@@ -119,7 +119,8 @@ func (m *model) updateGateway(g *gateway) bool {
 }
 
 // sameForGateway reports whether two versions of a LoadBalancer differ at most in their status and in the
-// contents of their ports. Both may be nil.
+// contents of their ports. Both may be nil. The agent can then keep its translation of all Gateway API objects
+// (the model), instead of building it again.
 func sameForGateway(a, b *clusterv1.LoadBalancer) bool {
 	if a == b {
 		return true

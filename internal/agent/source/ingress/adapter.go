@@ -93,8 +93,10 @@ func (*adapter) Observe(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
 	return e.Type == syncer.Deleted
 }
 
-// Prepare waits for the cache to show the agent's last patch of ing. It also withdraws the addresses
-// of an Ingress that the agent no longer serves. That needs the Route, so ClearStatus cannot do it.
+// Prepare delays the sync of ing until the cache shows the agent's last patch, and the Tenant is known. It
+// renews the namespace's ownership of the hostnames in route first, because the sync may remove them. It also
+// withdraws the addresses of an Ingress that the agent no longer serves. That needs the Route, so ClearStatus
+// cannot do it.
 func (r *adapter) Prepare(ctx context.Context, ing *networkingv1.Ingress, route *v1alpha1.Route) (time.Duration, error) {
 	r.extendReservations(ing, route)
 

@@ -51,8 +51,9 @@ func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) (
 	return backends, nil
 }
 
-// checkPods warns about node ports that have led to no ready Pod for syncer.ReportDelay. backends is
-// from resolveBackends.
+// checkPods warns about the backend Services in b.podless, whose node ports lead to no ready Pod, once that has
+// lasted for syncer.ReportDelay. If all backends are affected, it also keeps the Ingress from being reported as
+// ready. backends is from resolveBackends.
 func (b *builder) checkPods(backends []v1alpha1.RouteBackend) {
 	if len(b.podless) == 0 {
 		b.podlessTime.Stop(b.key)
@@ -67,7 +68,8 @@ func (b *builder) checkPods(backends []v1alpha1.RouteBackend) {
 	b.problems = append(b.problems, noReadyPods(b.podless))
 }
 
-// reportNodePortBypass warns if clients can avoid the restrictions in front of backends.
+// reportNodePortBypass warns if a backend behind an access restriction has a node port. Only the proxies
+// enforce the restriction, so a client that reaches the Nodes can avoid it.
 func (b *builder) reportNodePortBypass(backends []v1alpha1.RouteBackend) {
 	services := sets.New[string]()
 	for _, backend := range backends {
@@ -169,7 +171,9 @@ func (b *builder) targetType() v1alpha1.TargetType {
 	return targetType
 }
 
-// useTargets records the problems of a backend, and the objects that it needs.
+// useTargets adds a resolved backend to the plan for the Ingress: its warnings, the TargetGroups to write, and
+// the objects that must not be deleted as unused. If its node port is not open yet, it also records how long an
+// update of the Route, or the first address in the Ingress's status, must wait.
 func (b *builder) useTargets(targets routing.Targets) {
 	for _, p := range targets.Problems {
 		b.problems.Add(p.Reason, "%s", p.Message)
@@ -220,8 +224,9 @@ func companionOwners(svc metav1.Object) []syncer.Key {
 	return keys
 }
 
-// releaseCompanions removes ing from the owners of its companions, except those in keep. It deletes
-// a companion that has no other owner.
+// releaseCompanions frees the node ports that ing no longer needs. It removes ing from the owners of its
+// companions, the NodePort Services that the agent creates for backends, except those named in keep. A
+// companion that has no other owner is deleted.
 func (r *adapter) releaseCompanions(ctx context.Context, ing *networkingv1.Ingress, keep sets.Set[string]) error {
 	ownedByIngress := client.MatchingFields{ownerIndex: client.ObjectKeyFromObject(ing).String()}
 	companions, err := syncer.List[*v1.Service](ctx, r.Tenant, &v1.ServiceList{}, ownedByIngress)

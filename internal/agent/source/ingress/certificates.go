@@ -119,7 +119,8 @@ func (b *builder) addDefaultCertificate(ctx context.Context) (fallbackCertificat
 	return fallbackCertificate{name: name, certified: certifiedNames([]byte(previous.Spec.Certificate))}, nil
 }
 
-// apply gives c to the hosts without a certificate. The generated name keeps that of the hub unless c is valid for it.
+// apply gives c, the default certificate of the IngressClass, to the hosts without a certificate. The hostname
+// that Fairlead generates for the Ingress keeps the hub's default certificate, unless c is valid for it.
 func (c fallbackCertificate) apply(hosts []v1alpha1.VirtualHost, in ingressnginx.Input) {
 	if c.name == "" {
 		return
@@ -167,7 +168,9 @@ func (b *builder) checkRedirects(ctx context.Context, hosts []v1alpha1.VirtualHo
 	return nil
 }
 
-// inheritsCertificate reports whether a wildcard with the same address and owner has a certificate for host.
+// inheritsCertificate reports whether a wildcard such as *.example.com, with the same address and owning
+// namespace, has a certificate that covers host. host then needs no warning although it redirects to HTTPS
+// without a certificate of its own.
 func (b *builder) inheritsCertificate(ctx context.Context, host string, a arbiter) (bool, error) {
 	wildcard := routespec.WildcardOver(host)
 	if wildcard == "" {

@@ -35,7 +35,9 @@ func claimOn(host string, at placement) claim {
 	return claim(host)
 }
 
-// routeClaims returns the claims on the hosts that a Route serves.
+// routeClaims is the index function for claimIndex. It returns a key (claim) for each hostname in the Route of
+// an Ingress. A hostname belongs to the first namespace that uses it, and the agent finds that namespace by
+// looking up these Routes.
 func routeClaims(o client.Object) []string {
 	route := o.(*v1alpha1.Route)
 	if _, ok := ingressOf(route); !ok {
@@ -138,7 +140,8 @@ func (a arbiter) generatedFor(host string) string {
 	return name
 }
 
-// claimants returns the served Ingresses that use host, from the oldest to the newest. It omits
+// claimants returns the served Ingresses that use host, from the oldest to the newest. They compete for it,
+// because a hostname belongs to one namespace, and the owner's Ingresses can consent to sharing it. It omits
 // canaries, which use the hosts of their main Ingress. namespace is "" for all namespaces.
 func (a arbiter) claimants(ctx context.Context, host, namespace string) ([]*networkingv1.Ingress, error) {
 	inNamespace := client.InNamespace(namespace)
@@ -209,7 +212,8 @@ func (a arbiter) routesWith(ctx context.Context, host string) ([]v1alpha1.Route,
 	return list.Items, nil
 }
 
-// servingNamespaces returns the namespaces whose Routes serve host.
+// servingNamespaces returns the namespaces of the tenant cluster whose Ingresses already have host in their
+// Routes in the hub. It includes those that only share the host, which keep it when its owner leaves.
 func (a arbiter) servingNamespaces(ctx context.Context, host string) (sets.Set[string], error) {
 	routes, err := a.routesWith(ctx, host)
 	if err != nil {
@@ -247,8 +251,9 @@ func (a arbiter) currentOwner(ctx context.Context, host string) (reservation, er
 	return a.reservations.get(c), nil
 }
 
-// owner returns the owner of host, and chooses one if there is none. The result is the zero value if no
-// Ingress lists host, or if a wildcard excludes all that do.
+// owner returns the namespace that owns host. Other namespaces need its consent to use the name. If there is no
+// owner yet, it reserves host for the namespace of the oldest eligible Ingress. The result is the zero value if
+// no Ingress lists host, or if another namespace's wildcard excludes all that do.
 func (a arbiter) owner(ctx context.Context, host string) (reservation, error) {
 	current, err := a.currentOwner(ctx, host)
 	if err != nil || current.namespace != "" {
@@ -292,7 +297,8 @@ func (a arbiter) assign(ctx context.Context, host string, winner *networkingv1.I
 	return a.reservations.reserve(claimOn(host, a.at), winner.Namespace), nil
 }
 
-// assignOlderHosts chooses the owners of the hosts under a wildcard that are older than its Ingress.
+// assignOlderHosts runs before the namespace of winner gets a wildcard hostname, which keeps other namespaces
+// from taking names under it. It first chooses the owners of the names that older Ingresses already list.
 // Otherwise, the result of the agent's first start would depend on the order of the reconciles.
 func (a arbiter) assignOlderHosts(ctx context.Context, wildcard string, winner *networkingv1.Ingress) error {
 	covered, err := a.listServed(ctx, a.classes, client.MatchingFields{referenceIndex: coveredReference(wildcard)})

@@ -62,7 +62,9 @@ func (r *adapter) releaseClassCompanion(ctx context.Context, request reconcile.R
 	return reconcile.Result{}, r.resolver.ReleaseUser(ctx, request.NamespacedName, classUser())
 }
 
-// classesNeed reports whether a class may need companion, or a proxy may still use its node port.
+// classesNeed reports whether companion, an extra NodePort Service for the authenticator or default backend of
+// an IngressClass, must stay. That is the case if a class needs it or has unread parameters, or if a proxy may
+// still use its node port.
 func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool, error) {
 	classes, err := r.ingressClasses(ctx)
 	if err != nil {

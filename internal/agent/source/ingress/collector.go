@@ -169,7 +169,8 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 	return recheck, err
 }
 
-// listBalancersAndCertificates returns the objects that the agent has written for Ingresses.
+// listBalancersAndCertificates returns all LoadBalancers and RouteCertificates that the agent has written for
+// Ingresses, as candidates for deletion. The caller removes those that are still needed.
 func (c *collector) listBalancersAndCertificates(ctx context.Context) (garbage, error) {
 	inNamespace := client.InNamespace(c.Namespace)
 

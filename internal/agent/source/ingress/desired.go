@@ -163,7 +163,10 @@ func (b *builder) deleteRoute() {
 	b.set.Primary = &syncer.Change{Current: b.route}
 }
 
-// writeRoute plans the write of desired. current is the Route that has its name, or nil.
+// writeRoute plans the write of desired, which syncer.Writer performs later. While a new node port is not open
+// yet, the Route keeps its current spec, unless the edit tightens access. It also sets b.settled once the
+// proxies have applied desired, after which unused backends can be deleted. current is the Route that has its
+// name, or nil.
 func (b *builder) writeRoute(desired, current *v1alpha1.Route) {
 	b.served = true
 	if b.waitsForNodePorts() {
@@ -357,8 +360,9 @@ func (b *builder) closeRoute(refusal string, tenant *v1alpha1.Tenant) *v1alpha1.
 	return route
 }
 
-// findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That
-// is b.ingress, unless it is a canary. The result is nil for a canary without a main Ingress.
+// findMain returns the Ingress that determines the class, hosts and paths, and its Route, if any. That is
+// b.ingress, unless it is an ingress-nginx canary, which takes some of the requests of another Ingress, its
+// main Ingress. The result is nil for a canary without a main Ingress.
 func (b *builder) findMain(ctx context.Context, tenant *v1alpha1.Tenant) (*networkingv1.Ingress, *v1alpha1.Route, error) {
 	if !ingressnginx.IsCanary(b.ingress) {
 		return b.ingress, b.route, nil
@@ -387,7 +391,9 @@ func oldestMain(canary *networkingv1.Ingress, candidates []*networkingv1.Ingress
 	return ingressnginx.MainIngress(canary, slices.SortedFunc(slices.Values(candidates), byAge))
 }
 
-// gatherInput chooses the generated hostname of main, and copies its certificates.
+// gatherInput starts the input for ingressnginx.Translate. It chooses the hostname that Fairlead generates for
+// main, and plans the copies of its TLS Secrets in the hub. main is b.ingress or, if that is a canary, the
+// Ingress whose requests it shares.
 func (b *builder) gatherInput(
 	ctx context.Context, main *networkingv1.Ingress, mainRoute *v1alpha1.Route, at placement,
 ) (ingressnginx.Input, error) {
@@ -440,7 +446,8 @@ func (b *builder) newRoute(at placement) *v1alpha1.Route {
 	}
 }
 
-// planFallback plans what to write if the hub rejects desired, so that its restrictions still hold.
+// planFallback plans what to write if the hub rejects desired: the current Route without the access that the
+// edit takes away. The old Route would otherwise keep serving clients that the user has just excluded.
 func (b *builder) planFallback(desired, current *v1alpha1.Route) {
 	spec := b.edit.Fallback
 	if spec == nil {

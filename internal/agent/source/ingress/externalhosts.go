@@ -29,8 +29,9 @@ func (b *builder) refreshHostsLater() {
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, routing.HostRefresh)
 }
 
-// servedByIngress reports whether an Ingress of the same class serves the authenticator at host. Any
-// namespace can list a name, so the Ingress of another one counts only if DNS leads to it.
+// servedByIngress reports whether host, from the annotation auth-url, is served by an Ingress of the same
+// class. Proxies then reach the authenticator through the rules of that Ingress. Any namespace can list a name
+// and could approve all requests, so the Ingress of another one counts only if DNS leads to it.
 func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error) {
 	if _, certain := ingressnginx.ServiceNamedBy(host); certain {
 		return false, nil
@@ -67,7 +68,9 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 	return false, nil
 }
 
-// checkOwnHosts warns about the hosts on which nothing can answer an auth-url with $host.
+// checkOwnHosts handles an auth-url with $host, which sends the authentication request to the same host as the
+// client's request. It warns about the hosts on which every Ingress requires authentication, because nothing
+// can answer that request there.
 func (b *builder) checkOwnHosts(ctx context.Context) error {
 	isOpen := func(ing *networkingv1.Ingress) bool {
 		return ingressnginx.LacksAuthentication(ing, b.class.spec.NoAuthPaths)

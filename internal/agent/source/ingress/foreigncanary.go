@@ -26,8 +26,9 @@ func (r *adapter) canariesOf(ctx context.Context, hosts []string) []syncer.Key {
 	return keys
 }
 
-// foreignMainCandidates returns the Ingresses of other namespaces that list a host of the canary
-// b.ingress, and that it may use as its main Ingress.
+// foreignMainCandidates serves a canary, b.ingress, that has no main Ingress in its own namespace. A canary
+// takes some of the requests of its main Ingress. The result holds the Ingresses that list one of its hosts and
+// consent to that. No consent is needed if the Tenant merges namespaces.
 func (b *builder) foreignMainCandidates(ctx context.Context, tenant *v1alpha1.Tenant) ([]*networkingv1.Ingress, error) {
 	var candidates []*networkingv1.Ingress
 	seen := sets.New[syncer.Key]()
@@ -60,8 +61,9 @@ func (b *builder) foreignMainCandidates(ctx context.Context, tenant *v1alpha1.Te
 	return candidates, nil
 }
 
-// acceptsCanary reports whether main consents to the canary b.ingress, and owns all hosts that both list.
-// Otherwise, any namespace could list a host, and get the canary's backend under its own generated name.
+// acceptsCanary reports whether b.ingress, a canary in another namespace, may take some of the requests of
+// main. main must consent, and its namespace must own all hosts that both list. Otherwise, any namespace could
+// list a host, and get the canary's backend under its own generated name.
 func (b *builder) acceptsCanary(ctx context.Context, main *networkingv1.Ingress) (bool, error) {
 	if !consents([]*networkingv1.Ingress{main}, b.key.Namespace) {
 		return false, nil

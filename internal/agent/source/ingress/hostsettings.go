@@ -129,8 +129,9 @@ func (a arbiter) contributors(
 	return found, nil
 }
 
-// affectedByNeighbor returns the Ingresses and canaries that share a host with a changed Ingress, if that
-// can change their rules or warnings.
+// affectedByNeighbor returns the Ingresses to reconcile when another Ingress with one of their hosts (a
+// neighbor) changes. As in ingress-nginx, settings such as TLS and server aliases apply to a whole host, so the
+// change can affect their rules or warnings. It includes the canaries of those hosts.
 func (r *adapter) affectedByNeighbor(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
 	// After an error, no Ingress counts as served, which only causes more reconciles.
 	classes, _ := r.ingressClasses(ctx)

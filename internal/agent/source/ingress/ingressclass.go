@@ -136,8 +136,9 @@ func (c *ingressClass) defaultCertificate() (syncer.Key, bool) {
 	return syncer.Key{Namespace: ref.Namespace, Name: ref.Name}, true
 }
 
-// references returns the keys that c can add to those of an Ingress in namespace. The index lacks them, because
-// it is updated only when an Ingress changes.
+// references returns the referenceIndex values, such as Secrets and Services, on which an Ingress in namespace
+// can depend through the parameters of c. Watch handlers need them to find the Ingresses that a change affects.
+// The index lacks them, because it is updated only when an Ingress changes.
 func (c *ingressClass) references(namespace string) []string {
 	if c.parameters == "" {
 		return nil
@@ -193,7 +194,9 @@ func (r *adapter) inheriting(ctx context.Context, reference, namespace string) [
 	return keys
 }
 
-// watchIngresses is like syncer.WatchKind for changes of the spec or annotations. It adds the default annotations.
+// watchIngresses returns a Watch that enqueues the keys that affected returns when one Ingress changes in a way
+// that can affect others. It skips the initial list and status updates. affected sees the Ingress with the
+// default annotations of its class.
 func (r *adapter) watchIngresses(affected func(context.Context, syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key) syncer.Watch {
 	return syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
 		if e.Type == syncer.Listed || keepsClaims(e) {

@@ -67,8 +67,9 @@ func byAge(a, b *networkingv1.Ingress) int {
 	return cmp.Compare(routing.Precedence(a), routing.Precedence(b))
 }
 
-// generatedHostname returns the name of ing under domain, or "". namesakes are the served Ingresses
-// with the same name. A name with a hash is kept while route has it, because clients depend on it.
+// generatedHostname returns the DNS name that Fairlead gives ing under the cluster's domain, or "". That is
+// NAME.DOMAIN, or a name with a hash if an older Ingress among namesakes, the served Ingresses with the same
+// name, has taken it. A name with a hash is kept while route has it, because clients depend on it.
 func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*networkingv1.Ingress, route *v1alpha1.Route) string {
 	plain := ing.Name + "." + domain
 	hashed := hashedHostname(ing, domain)

@@ -55,7 +55,9 @@ func (b *builder) recordOwners(hosts []v1alpha1.VirtualHost) {
 	}
 }
 
-// allowedHosts returns hosts without the hostnames that are not allowed.
+// allowedHosts removes the hostnames that the Ingress may not use, typically because another namespace owns
+// them, and drops the virtual hosts that have none left. Even a rule that only refuses requests would otherwise
+// affect the owner's traffic.
 func allowedHosts(a ingressnginx.Access, hosts []v1alpha1.VirtualHost) []v1alpha1.VirtualHost {
 	var kept []v1alpha1.VirtualHost
 	for _, host := range hosts {
@@ -249,8 +251,9 @@ func (a arbiter) deny(
 	return v, nil
 }
 
-// reportConflicts adds a problem for each Ingress that has some of the wanted hosts, and a notice for
-// that Ingress. They reveal only the namespace and name of the other side.
+// reportConflicts warns about the wanted hostnames that the Ingress cannot serve because another namespace owns
+// them. It also prepares an event for the owner's Ingress, which says how to share them. The messages reveal
+// only the namespace and name of the other side.
 func (b *builder) reportConflicts(wanted []string) {
 	hostsOf := map[string][]string{}
 	verdictOf := map[string]verdict{}
@@ -301,7 +304,9 @@ func hostReference(host string) string { return "host/" + host }
 // coveredReference finds the Ingresses that list a hostname that a wildcard matches.
 func coveredReference(wildcard string) string { return "covered/" + wildcard }
 
-// hostReferences returns the keys under which the index has the hosts of ing.
+// hostReferences returns the referenceIndex values for the hostnames of ing, and for the wildcards over them.
+// With these, the agent finds the Ingresses that share or compete for a hostname. A canary has none, because it
+// uses the hosts of its main Ingress.
 func hostReferences(ing *networkingv1.Ingress) []string {
 	if ingressnginx.IsCanary(ing) {
 		return nil

@@ -178,8 +178,9 @@ func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressC
 	return nil
 }
 
-// readImplicitParameters gives standardClass the parameters with its name, if they exist. An installer can
-// recreate that class without spec.parameters, which must not lift its restrictions.
+// readImplicitParameters handles an IngressClass without spec.parameters. If it is the class "fairlead", it
+// still gets the IngressClassParameters of that name, if they exist. An installer can recreate that class
+// without spec.parameters, which must not lift its restrictions.
 func (r *adapter) readImplicitParameters(ctx context.Context, class *ingressClass) error {
 	if class.Name != standardClass {
 		return nil
@@ -221,7 +222,9 @@ func (c *ingressClass) use(parameters *ingressv1.IngressClassParameters) {
 	c.version = string(parameters.UID) + "/" + parameters.ResourceVersion
 }
 
-// refusal returns the cause and the fix if class cannot serve an Ingress with the placement at.
+// refusal returns the cause and the fix if an IngressClass cannot be used, or "": its parameters are
+// unreadable, are invalid, or cannot apply to the address in at. The parameters may restrict access, so the
+// Ingresses of such a class refuse their requests instead of being served without them.
 func (r *adapter) refusal(classes classList, class *ingressClass, at placement, tenant *v1alpha1.Tenant) string {
 	if class.unreadable != "" {
 		return class.unreadable

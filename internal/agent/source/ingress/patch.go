@@ -37,8 +37,9 @@ func shownAddresses(ing *networkingv1.Ingress) []string {
 	return addresses
 }
 
-// ShowsOwnAddresses reports whether ing has addresses that no other controller wrote. ing must include
-// its managed fields.
+// ShowsOwnAddresses reports whether ing has addresses that no other controller wrote. ing must include its
+// managed fields. The agent checks this before it clears the status, so that it does not erase the addresses of
+// another ingress controller.
 func ShowsOwnAddresses(ing *networkingv1.Ingress) bool {
 	for _, entry := range ing.ManagedFields {
 		if entry.Manager == syncer.FieldManager || entry.Subresource != "status" || entry.FieldsV1 == nil {

@@ -16,7 +16,10 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
-// prepare reads the objects that the annotations of main refer to. mainRoute may be nil.
+// prepare reads the Secrets, ConfigMaps and Services that the ingress-nginx annotations of main refer to, as
+// input for ingressnginx.Translate. An unusable object is not an error: it causes a warning, or a refusal in
+// the result, which counts like an invalid annotation. main is b.ingress or, for a canary, the Ingress whose
+// requests it shares. mainRoute may be nil.
 func (b *builder) prepare(ctx context.Context, main *networkingv1.Ingress, mainRoute *v1alpha1.Route) (ingressnginx.Prepared, error) {
 	needs := ingressnginx.NeedsOf(main)
 	p := ingressnginx.Prepared{Refusals: map[string]string{}}

@@ -219,7 +219,9 @@ func (b *builder) prepareClassBackend(ctx context.Context, p *ingressnginx.Prepa
 	return nil
 }
 
-// idleServices returns the Services that exist but have no ready endpoints, among other and those of ing.
+// idleServices returns the Services that exist but have no ready endpoints, among the backends of ing and the
+// default backend named other. A default backend answers in place of such a Service, but only if it has ready
+// endpoints itself.
 func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, other string) (sets.Set[string], error) {
 	names := sets.New(other)
 	for _, name := range ingressnginx.ServiceBackends(ing) {
@@ -248,7 +250,8 @@ func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, o
 	return idle, nil
 }
 
-// backendsWithoutPods returns the Service ports of the Ingress that do not exist or have no ready Pod.
+// backendsWithoutPods returns the Service ports of a canary Ingress that do not exist or have no ready Pod. The
+// translation needs them so that the canary does not take requests from its main Ingress that it cannot answer.
 func (b *builder) backendsWithoutPods(ctx context.Context) (sets.Set[networkingv1.IngressServiceBackend], error) {
 	idle := sets.New[networkingv1.IngressServiceBackend]()
 	for ref := range ingressnginx.ServicePorts(b.ingress) {

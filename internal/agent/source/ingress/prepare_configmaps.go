@@ -55,7 +55,9 @@ type cachedConfigMap struct {
 	err       error
 }
 
-// readConfigMap returns a ConfigMap with its data, or nil. The caller must not modify it.
+// readConfigMap returns a ConfigMap with headers that an annotation names, or nil if it does not exist. The
+// agent's cache omits that data, so it reads each version once from the API server. The caller must not modify
+// the result.
 func (r *adapter) readConfigMap(ctx context.Context, key syncer.Key) (*v1.ConfigMap, error) {
 	trimmed, err := syncer.Get[*v1.ConfigMap](ctx, r.Tenant, key)
 	if err != nil || trimmed == nil {

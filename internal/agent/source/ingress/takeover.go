@@ -42,7 +42,9 @@ func (b *builder) delaysCreation(ctx context.Context, desired *v1alpha1.Route) (
 	return a.takesOverRequests(ctx, desired)
 }
 
-// takesOverRequests reports whether another Route may serve requests for the hosts of desired.
+// takesOverRequests reports whether another Route at the same address may already serve requests for the hosts
+// of the new Route desired, even through a wildcard or as a catch-all. If so, desired waits until its node
+// ports are open, because it would fail requests that work now.
 func (a arbiter) takesOverRequests(ctx context.Context, desired *v1alpha1.Route) (bool, error) {
 	matching := sets.New("")
 	for _, name := range hostsOfSpec(&desired.Spec) {
@@ -112,8 +114,9 @@ func (a arbiter) virtualHostsNamed(ctx context.Context, name string) ([]v1alpha1
 // authenticatorReference finds the Ingresses whose auth-url leads to host.
 func authenticatorReference(host string) string { return "authenticator/" + host }
 
-// affectedByAuthURL returns the new Ingresses that may serve the authenticator of a changed Ingress, so
-// that their delay ends.
+// affectedByAuthURL returns the Ingresses without an address that list a host in the auth-url of a changed
+// Ingress. The Route of a new Ingress can be waiting for its node ports (see delaysCreation). It must stop
+// waiting once it may serve an authenticator, because another rule would answer those requests meanwhile.
 func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
 	var keys []syncer.Key
 	for _, host := range ingressnginx.AuthenticatorHosts(e.Object) {

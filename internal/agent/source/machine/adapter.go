@@ -146,8 +146,9 @@ func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 	return syncer.Release
 }
 
-// Prepare sets the finalizer, the default class and the hub's UID on l before l is copied to the
-// hub.
+// Prepare sets the finalizer, the default class and the hub's UID on l before l is copied to the hub. The
+// recorded UID changes to that of a replacement hub only once its proxies serve l. Until then, the agent does
+// not trust that hub's reports that a Machine is drained.
 func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) (time.Duration, error) {
 	if r.Decide(l, have) != syncer.Sync {
 		return 0, nil

@@ -58,7 +58,9 @@ func (r *adapter) Dependencies(ctx context.Context, of syncer.Key) (objects []cl
 	return objects, err
 }
 
-// groups returns the desired hub copies of a LoadBalancer's TargetGroups.
+// groups returns the changes that copy the TargetGroups of a LoadBalancer's Machines from the management
+// cluster to the hub. A target that exists only in the hub drains before it is dropped, so a copy can outlive
+// its original. See DesiredTargets.
 func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
 	local, err := r.localGroups(ctx, of)
 	if err != nil {

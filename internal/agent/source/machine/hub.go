@@ -53,8 +53,9 @@ func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
 	return ""
 }
 
-// VerifyStatus implements Hub. It bypasses the cache, which is stale if the hub is unreachable or was
-// replaced.
+// VerifyStatus implements Hub. It returns why the address in the status of l may be stale, or "". The caller
+// checks this before it makes the address a Cluster's permanent control plane endpoint. It bypasses the cache,
+// which is stale if the hub is unreachable or was replaced.
 func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string {
 	// This message goes into a condition. It omits the error text, which can vary, because each
 	// change to the condition triggers another reconcile.
@@ -72,7 +73,10 @@ func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) s
 	return UnverifiedReason(l, have, r.HubUID)
 }
 
-// ObserveTargets implements Hub.
+// ObserveTargets implements Hub. It returns a function that reports the health or drain progress of each target
+// of g, according to the hub's copy of g. The Machine controllers of a management cluster block a Machine's
+// deletion until it reports the target as drained. If the hub's cache has not synced, it reports a reason to
+// wait instead of an error.
 func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) targetstate.TargetObservation, error) {
 	of, n, ok := ParseLocalGroup(g)
 	if !ok {

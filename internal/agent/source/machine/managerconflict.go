@@ -61,8 +61,9 @@ func (b *managerDetector) Start(ctx context.Context) error {
 	}
 }
 
-// poll reads the manager's Lease and reports whether the active manager changed or this is the
-// first result. After a transient error, it keeps the previous result.
+// poll reads the manager's Lease to find out whether a Fairlead manager runs in this management cluster. Both
+// would reconcile the same Machines, so the agent pauses while one is active. poll reports whether the active
+// manager changed or this is the first result. After a transient error, it keeps the previous result.
 func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 	readCtx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
@@ -96,7 +97,9 @@ func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 	return b.leader != was || !wasPolled
 }
 
-// activeLeader returns the holder of l, or "" if the Lease is released or expired.
+// activeLeader returns the Fairlead manager that holds the Lease l in the management cluster, for which the
+// agent must pause, or "" if the Lease is released or expired. Only the first read trusts the Lease's
+// renewTime. Later renewals are timed on the local clock.
 func (b *managerDetector) activeLeader(l *coordinationv1.Lease) string {
 	if l.Spec.RenewTime == nil || l.Spec.HolderIdentity == nil || *l.Spec.HolderIdentity == "" {
 		b.liveness.Forget(v1alpha1.ManagerLease)

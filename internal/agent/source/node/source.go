@@ -203,8 +203,9 @@ func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targe
 	return LimitScaleDownDrain(targets, scalingDown, now)
 }
 
-// retainTargets returns the targets to keep although their Nodes are missing. The returned
-// annotations record when these targets will be removed; the caller sets them on the first
+// retainTargets returns the targets to keep although their Nodes are missing. If most Nodes vanish without an
+// observed deletion, the cluster may have been restored from a backup, and removing them could cause an outage.
+// The returned annotations record when these targets will be removed; the caller sets them on the first
 // TargetGroup.
 func (r *nodes) retainTargets(
 	have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList,

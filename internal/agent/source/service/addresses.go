@@ -11,8 +11,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// setAddresses sets the addresses that the Service requests, and those that it showed before it had
-// a LoadBalancer.
+// setAddresses sets the pools, sharing settings and addresses that the Service requests. It also records the
+// addresses that the Service showed before it had a LoadBalancer, so that it can keep them after a migration or
+// a hub restore.
 func (w *Desired) setAddresses(s *v1.Service, at serviceclaim.PublishMode, existing *clusterv1.LoadBalancer) {
 	request := lbaddress.Request{Annotations: s.Annotations, OwnOnly: w.Fronts}
 	for _, invalid := range request.SetPoolsAndSharing(&w.Spec) {
@@ -50,9 +51,10 @@ func requestedAddresses(s *v1.Service, at serviceclaim.PublishMode, moves func(a
 	return commalist.Split(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
-// changesAddress returns a function that reports whether a requested address differs from those
-// that Fairlead already serves for the Service. The served addresses come from the LoadBalancer's
-// spec, or from the Service itself if the LoadBalancer is missing.
+// changesAddress returns a function that reports whether a requested address differs from those that Fairlead
+// already serves for the Service. The served addresses come from the LoadBalancer's spec, or from the Service
+// itself if the LoadBalancer is missing. Callers use it to ignore a leftover annotation of another load
+// balancer that would move the Service to another address.
 func changesAddress(s *v1.Service, at serviceclaim.PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {
@@ -68,8 +70,9 @@ func changesAddress(s *v1.Service, at serviceclaim.PublishMode, existing *cluste
 	return lbaddress.NotAmong(served)
 }
 
-// lostAddress reports whether ip, which the Service of l shows, leads or may soon lead to another
-// Service. l may be nil.
+// lostAddress reports whether ip, which the Service of l shows, leads or may soon lead to another Service. l
+// may be nil. The agent normally keeps a published address while l has no working replacement, but must
+// withdraw such a one.
 func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
 	if l == nil || slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return a.Value == ip }) {
 		return false

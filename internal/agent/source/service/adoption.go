@@ -68,7 +68,9 @@ func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *cluste
 	return nil
 }
 
-// unadopted returns the addresses that a managed Service shows while its LoadBalancer has none.
+// unadopted returns the addresses that a managed Service shows while its LoadBalancer has none, as in a
+// migration from another load balancer. Clients use them, but the hub considers them free, so excludeUnadopted
+// keeps other Services from getting them.
 func (r *adapter) unadopted(ctx context.Context, key syncer.Key) ([]string, error) {
 	s, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
 	if err != nil || s == nil || serviceclaim.Decide(r.filter, s, nil) != serviceclaim.Serve {

@@ -37,8 +37,9 @@ func adoptsAddresses(s *v1.Service, at serviceclaim.PublishMode) bool {
 	return isNew || slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer)
 }
 
-// foreignIngress returns the entries in the status of s that Fairlead did not assign, without the
-// fields that the agent adds. kube-proxy then accepts their traffic again.
+// foreignIngress returns the entries in the status of s that another load balancer assigned, as before a
+// migration. They stay when the agent stops managing s. It omits the fields that the agent adds, such as
+// ipMode, so that kube-proxy accepts their traffic again.
 func foreignIngress(s *v1.Service) []v1.LoadBalancerIngress {
 	adopted := commalist.Split(s.Annotations[v1alpha1.AnnotationAdoptedAddresses])
 

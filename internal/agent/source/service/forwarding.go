@@ -94,7 +94,9 @@ type forwarding struct {
 	fallback string
 }
 
-// recordedForwarding returns the decision that is stored in l, which may be nil.
+// recordedForwarding returns the agent's previous choice between NAT and direct forwarding, which it stores in
+// the spec and annotations of l. A Service thus keeps its mode, and a failed test is not repeated, after the
+// agent restarts. l may be nil.
 func recordedForwarding(l *clusterv1.LoadBalancer) forwarding {
 	f := forwarding{state: stateNAT}
 	if l == nil {
@@ -144,8 +146,10 @@ type forwardingInput struct {
 	publishedFor time.Duration
 }
 
-// chooseForwarding returns the next decision for a Service. A Service that has clients keeps its mode
-// until its request changes, or until a proxy cannot serve it in that mode.
+// chooseForwarding returns the next step between NAT and direct forwarding for a Service. The proxies first
+// test the network (stateProbing), and their result is in.verdict. in.request is a fingerprint of the relevant
+// settings. A switch resets connections, so a Service that has clients keeps its mode until those settings
+// change, or until a proxy cannot serve it in that mode.
 func chooseForwarding(in forwardingInput) forwarding {
 	enter := func(state forwardingState) forwarding { return forwarding{state: state, request: in.request} }
 	fallBack := func(cause string) forwarding {
@@ -314,8 +318,10 @@ func directVerdict(l *clusterv1.LoadBalancer) metav1.Condition {
 	return deref(conditions.Current(l.Status.Conditions, clusterv1.ConditionDirectForwarding, l.Generation))
 }
 
-// publishForwarding returns the ingress to publish in a state, and the value of the annotation that
-// marks its addresses as direct. ingress is the result of Ingress, and l may be nil.
+// publishForwarding marks the addresses in ingress with ipMode VIP if the Service uses direct forwarding or is
+// switching to it. Only then does kube-proxy accept packets that are still addressed to the load balancer. It
+// also returns the value of the annotation that records those addresses. ingress is the result of Ingress, and
+// l may be nil.
 func publishForwarding(
 	s *v1.Service, at serviceclaim.PublishMode, ingress []v1.LoadBalancerIngress, l *clusterv1.LoadBalancer, state forwardingState,
 ) (_ []v1.LoadBalancerIngress, directAddresses string) {

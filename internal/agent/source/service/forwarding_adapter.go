@@ -58,7 +58,9 @@ func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
 	return l != nil && podtargets.SetOf(&l.Spec) == "" && l.Spec.HealthCheck == nil
 }
 
-// forwardingWithoutClass keeps the mode of a Service whose class is missing or has not been read yet.
+// forwardingWithoutClass chooses between NAT and direct forwarding while the Service's LoadBalancerClass is
+// missing or has not been read yet. A switch resets connections, so the Service keeps its mode, unless its own
+// settings now rule out direct forwarding.
 func (r *adapter) forwardingWithoutClass(s *v1.Service, l *clusterv1.LoadBalancer, in forwardingInput) (forwarding, error) {
 	wantsDirect := podtargets.IsLocal(s) && !r.filter.Fronts(s)
 	switch {

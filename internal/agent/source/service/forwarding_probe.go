@@ -76,7 +76,8 @@ func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forward
 	return undecided
 }
 
-// probeSetupOutcome explains a probe that waits for its Service. Otherwise, it returns the zero value.
+// probeSetupOutcome returns the condition for a Service whose test of direct forwarding is stuck because the
+// agent cannot write the helper Service that the proxies probe. Otherwise, it returns the zero value.
 func (r *adapter) probeSetupOutcome(key syncer.Key) Outcome {
 	stored, ok := r.probes.Load(key)
 	if !ok || !stored.(*probeHistory).setupFailed {

@@ -49,8 +49,9 @@ func BackendLabels(s *v1.Service) map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: hubname.For(Key(s))}
 }
 
-// BackendTargets returns up to maxTargets sorted targets for the addresses in status.loadBalancer.
-// It skips Fairlead's own addresses, which would cause a forwarding loop. l may be nil.
+// BackendTargets returns the targets for a Service that another load balancer, such as a cloud's, already
+// serves, and in front of which Fairlead adds an address. They are up to maxTargets sorted addresses from
+// status.loadBalancer. It skips Fairlead's own addresses, which would cause a forwarding loop. l may be nil.
 func BackendTargets(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
 	hubAddresses := map[string]bool{}
 	for _, i := range serviceclaim.PublishedIngress(s, serviceclaim.InAnnotation) {

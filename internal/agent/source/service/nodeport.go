@@ -23,8 +23,9 @@ func probedPort(s *v1.Service) (v1.ServicePort, bool) {
 	return v1.ServicePort{}, false
 }
 
-// checkNodePort keeps the condition of s from becoming true before its node ports are open. It also
-// returns when to check again.
+// checkNodePort keeps the Programmed condition of s from becoming true before kube-proxy has opened its node
+// ports, because clients could otherwise connect too early. It returns the outcome to report instead of v,
+// where the zero value leaves the condition unchanged, and when to check again.
 func (r *adapter) checkNodePort(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome,
 ) (Outcome, time.Duration, error) {

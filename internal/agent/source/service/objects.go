@@ -193,8 +193,9 @@ func (r *adapter) trackAddressRemoval(before, after *v1.Service) {
 	}
 }
 
-// backendGroup returns the TargetGroup for forwarding to another load balancer that already serves
-// s.
+// backendGroup returns the TargetGroup for forwarding to another load balancer that already serves s. Its
+// targets are the addresses in the Service's status. If they vanish without an observed removal, as in a
+// restore from a backup, the previous targets stay for the retention period.
 func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, want *Desired) (set syncer.Objects) {
 	key := Key(s)
 	e := RetentionInput{Backend: BackendTargets(s, l), Now: time.Now()}
@@ -218,8 +219,9 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 	return set
 }
 
-// podsAccepted reports whether the manager has accepted the Pod TargetGroups that want selects. It
-// adds any rejections to want.Problems.
+// podsAccepted reports whether the manager has accepted the Pod TargetGroups that want selects. It adds any
+// rejections to want.Problems. A LoadBalancer that forwards to node ports switches to Pods only after that, so
+// that the switch causes no outage.
 func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 	set, accepted := podtargets.SetOf(&want.Spec), true
 	for _, g := range groups {

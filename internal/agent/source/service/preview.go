@@ -2,8 +2,8 @@ package service
 
 import v1 "k8s.io/api/core/v1"
 
-// Preview returns what the agent would request for s, with the warnings about ignored settings. It
-// needs no cluster. The target ports of the result are not meaningful.
+// Preview returns what the agent would request for s, with the warnings about ignored settings. It needs no
+// cluster. The target ports of the result are not meaningful. The command migrate check uses it.
 func Preview(s *v1.Service) Desired {
 	// A manifest has no node ports yet, and Pod targets need none.
 	const placeholderNodePort = 30000

@@ -67,8 +67,9 @@ func (d *Detector) observe() (bool, error) {
 	return translatesSocket(d.Service)
 }
 
-// translatesSocket reports whether a socket that connects to a Service gets another peer. kube-proxy
-// translates only packets. It requires CAP_NET_ADMIN.
+// translatesSocket detects a network plugin that replaces kube-proxy with eBPF. It connects a socket to a
+// Service's cluster IP without sending a packet, and reports whether the socket got another peer. Such a
+// plugin translates the socket, whereas kube-proxy translates only packets. It requires CAP_NET_ADMIN.
 func translatesSocket(service netip.AddrPort) (bool, error) {
 	family, peer := toSockaddr(service)
 	fd, err := unix.Socket(int(family), unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)

@@ -52,8 +52,9 @@ func loopbackAddresses(family int) ([]netlink.Addr, error) {
 	return netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}, family)
 }
 
-// CorrectScopes replaces the data planes' IPv4 addresses that have another scope, because the kernel cannot
-// change one in place. Sockets outlast the replacement.
+// CorrectScopes gives ipv4Scope to the load balancer addresses that an earlier process added with another
+// scope, so that neither the kernel nor Cilium takes them for the Node's own. It removes and adds each one,
+// because the kernel cannot change a scope in place. Sockets outlast the replacement.
 func CorrectScopes() error {
 	addresses, err := loopbackAddresses(unix.AF_INET)
 	if err != nil {
@@ -76,8 +77,9 @@ func CorrectScopes() error {
 	return errors.Join(errs...)
 }
 
-// HideFromCilium moves the data planes' IPv6 addresses that were added before Cilium started. Sockets outlast
-// the move. An address that cannot be moved is removed, because it would expose the node ports.
+// HideFromCilium moves the load balancer IPv6 addresses that were added before Cilium started from lo to
+// ciliumInterface. Cilium takes an address on lo for the Node's own, and would expose the node ports on it.
+// An address that cannot be moved is therefore removed. Sockets outlast the move.
 func HideFromCilium() error {
 	index, err := ipv6Interface()
 	if err != nil || index == loopback {

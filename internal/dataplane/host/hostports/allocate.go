@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// choosePort returns the private port for a new reservation.
+// choosePort returns the private port that a new listener for public must bind. It keeps the port of the
+// previous proxy process, so that the listeners of an Envoy that is still running do not change. Otherwise it
+// fails if public is taken, and uses preferred if that is free, or a new port within the tenant's share.
 func (t *Table) choosePort(tenant lb.TenantID, public lb.Socket, preferred uint16) (uint16, error) {
 	existing, exists := t.redirects[public]
 	switch {

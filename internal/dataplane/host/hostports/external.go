@@ -52,8 +52,10 @@ func (x *externalState) inherit(previous contents) {
 	}
 }
 
-// externalRedirects returns the desired redirects. The data planes apply a configuration at different times,
-// so two listeners can briefly have the same external socket. Its clients then wait.
+// externalRedirects returns where to redirect each socket at which an external load balancer delivers
+// traffic: to the private port of its listener. For a zero value, the host drops the packets, so that clients
+// retry. That applies while a socket has no listener, or briefly has two because the data planes apply a
+// configuration at different times.
 func (t *Table) externalRedirects() externalRedirects {
 	out := externalRedirects{}
 	for public, sockets := range t.external.byPublic {

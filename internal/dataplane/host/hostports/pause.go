@@ -16,9 +16,10 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// PauseConnections drops the SYNs for listening sockets until ctx is done or the process exits, so that one of
-// several listeners on each can close with an empty queue. Clients repeat a SYN after a second. It does
-// nothing if the kernel moves queued connections to the other listeners.
+// PauseConnections drops the SYNs for listening sockets until ctx is done or the process exits. It is for the
+// replacement of Envoy, when two processes listen on each socket: closing the old listener would reset the
+// connections in its accept queue. Clients repeat a SYN after a second. It does nothing if the kernel moves
+// queued connections to the other listener.
 func PauseConnections(ctx context.Context, listeners []netip.AddrPort) error {
 	migrates, _ := os.ReadFile("/proc/sys/net/ipv4/tcp_migrate_req") // The default is 0.
 	if strings.TrimSpace(string(migrates)) == "1" || len(listeners) == 0 {

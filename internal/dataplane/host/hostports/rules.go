@@ -139,7 +139,9 @@ func (f *family) toDeliver(isFamily nft.Rule) []nft.Rule {
 	}
 }
 
-// deliverChain decides on a packet for a closed address, or for a public or private port.
+// deliverChain keeps the host's daemons unreachable through load balancer addresses and ports. Apart from
+// ICMP and replies, it accepts only packets that NAT has translated. It refuses even those if they would
+// reach a socket that is bound to all addresses, which can happen while no listener holds a private port.
 func (k *kernel) deliverChain() nft.Chain {
 	c := nft.Chain{Name: chainDeliver}
 	acceptICMP(&c)

@@ -166,8 +166,8 @@ func (t *Table) reserve(tenant lb.TenantID, public lb.Socket, preferred uint16) 
 	return netip.AddrPortFrom(public.Address, port), nil
 }
 
-// Hold replaces the redirect of a reserved socket. After the next Sync, the host drops the packets of new
-// clients, which therefore retry instead of failing. Open connections continue. The hold lasts until the
+// Hold makes new clients of a listener wait while the proxy restarts. After the next Sync, the host drops
+// their packets, so they retry instead of being refused. Open connections continue. The hold lasts until the
 // next process reserves the socket or calls ReleaseInherited.
 func (t *Table) Hold(public lb.Socket) {
 	if !t.manages(public.Address) {
@@ -283,7 +283,9 @@ func (t *Table) hasIPv6Address() bool {
 	return false
 }
 
-// CloseAddress is like AddAddress for an address that owner has already added.
+// CloseAddress blocks the ports without a load balancer on an address that owner has already added, for
+// example before a restart, so that it exposes no daemon of the host. The address stays on the host, and the
+// Table restores it if another program removes it.
 func (t *Table) CloseAddress(owner hostaddr.Owner, a netip.Addr) error {
 	if !t.manages(a) {
 		return nil

@@ -43,7 +43,10 @@ func (t *table) chains(paths []path) []nft.Chain {
 	return slices.Concat(chains, []nft.Chain{label, mark}, t.outputChains(paths), unmarkChains(paths))
 }
 
-// markChain marks the incoming packets of a path's connections, unless the host's own routes suffice.
+// markChain returns the chain that marks the incoming packets of the connections that arrived through one NIC
+// or router (p). The mark selects a routing table that sends their replies back the same way. Packets stay
+// unmarked if the host's own routes already do that. On a NIC without a default route, the chain also records
+// the routers through which clients arrive.
 func (t *table) markChain(p path) nft.Chain {
 	c := nft.Chain{Name: fmt.Sprintf(pathChain, p.id, p.index, p.router)}
 	c.Add(nft.IsReply(), p.isNIC(nft.InterfaceToDestination()), nft.Accept())
@@ -60,7 +63,8 @@ func (t *table) markChain(p path) nft.Chain {
 	return c
 }
 
-// outputChains mark the replies that the host itself sends.
+// outputChains returns the chains that mark the replies that the host itself sends, such as Envoy's and the
+// SYN proxy's, so that they leave through the NIC at which the client arrived.
 func (t *table) outputChains(paths []path) []nft.Chain {
 	output := nft.Chain{Name: "mark_outgoing", Kind: "route", Hook: unix.NF_INET_LOCAL_OUT, Priority: netfilter.PriorityReturnMark}
 	output.Add(nft.IsOriginal(), nft.Accept())
@@ -91,7 +95,9 @@ func (t *table) outputChains(paths []path) []nft.Chain {
 	return []nft.Chain{bySubnet, output}
 }
 
-// unmarkChains hide the marks from other rules, and from the outer packets of tunnels.
+// unmarkChains returns the chains that clear the packet marks of return paths once the packet has been
+// routed. Otherwise the rules of other programs would see those marks, and the outer packets of tunnels would
+// inherit them.
 func unmarkChains(paths []path) []nft.Chain {
 	chains := []nft.Chain{
 		nft.FilterChain(chainUnmarkInput, unix.NF_INET_LOCAL_IN, netfilter.PriorityReturnUnmark),

@@ -130,7 +130,9 @@ func (t *table) readRouters() (changed bool) {
 	return changed
 }
 
-// sync reads the host's interfaces and routes, and installs or repairs the paths.
+// sync makes replies leave through the NIC that received their connection. It reads the host's interfaces and
+// routes, and installs or repairs the routing tables and nftables rules for that. With fewer than two NICs
+// that face clients, they are unnecessary, so it removes them.
 func (t *table) sync(addresses addressCounts) error {
 	if err := t.load(); err != nil {
 		return err
@@ -152,7 +154,9 @@ func (t *table) sync(addresses addressCounts) error {
 	return errors.Join(t.syncRouting(paths), t.syncSysctls(nics), t.syncChains(paths, addresses))
 }
 
-// assignPaths returns at most maxPaths paths. Those of learned routers come first, because they are more specific.
+// assignPaths returns the ways by which replies can return to clients: one for each NIC, and one for each
+// router that the rules have seen on it. Each keeps its ID, which determines its mark and routing table.
+// There are at most maxPaths. Those of routers come first, because they are more specific.
 func (t *table) assignPaths(nics []*nic) []path {
 	var learned, interfaces []path
 	for _, n := range nics {

@@ -113,7 +113,8 @@ func NewChecker(log *slog.Logger) *Checker {
 	return c
 }
 
-// Update replaces the passwords, backends and listeners, and forgets the tenants that have no rules.
+// Update gives the Checker a new configuration, in which it looks up password files, the endpoints of
+// authenticators, and rules. It drops the caches and client counters of the tenants that no longer have rules.
 func (c *Checker) Update(config *layer7.Config) {
 	c.config.Store(&snapshot{Config: config, limited: c.config.Load().limited.updated(config)})
 

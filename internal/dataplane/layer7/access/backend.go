@@ -109,7 +109,9 @@ func (t *tenant) transport(key transportKey) *http.Transport {
 	return transport
 }
 
-// dialer returns a function that connects within the tenant's maxConnections.
+// dialer returns the function that opens a tenant's connections to authenticators. It fails above
+// maxConnections, so that one tenant cannot use up the proxy's sockets. Limiting requests is not enough,
+// because a connection attempt outlasts the request that started it.
 func (t *tenant) dialer(timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		release := sync.OnceFunc(func() { t.connections.Add(-1) })

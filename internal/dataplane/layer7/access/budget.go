@@ -154,7 +154,9 @@ func (b *timeBudget) leaveQueues(path []user) {
 	}
 }
 
-// wait returns true when the budget allows more work, or false if ctx ends first.
+// wait delays a tenant's password hashing or path matching until its earlier work is paid for, so that it uses
+// only its share of the proxy's processor time. It returns false if ctx ends first. The caller must hold the
+// turn from takeTurn.
 func (b *timeBudget) wait(ctx context.Context) bool {
 	debt := time.Until(b.notBefore)
 	if debt <= 0 {

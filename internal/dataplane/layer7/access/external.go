@@ -66,7 +66,8 @@ func (c *check) hasWholeBody() bool {
 	return err == nil && declared <= len(c.Body) && len(c.Body) <= c.policy.External.MaxBodyBytes
 }
 
-// exchange sends a request with the given content. It returns the closed response and the start of its body.
+// exchange sends a request with the given content to the authenticator. It returns the closed response, and at
+// most maxResponseBytes of its body, because tenants run the authenticators and share the proxy's memory.
 func (c *check) exchange(request *http.Request, content []byte) (*http.Response, []byte, error) {
 	response, err := c.send(request, content)
 	if err != nil {

@@ -143,7 +143,9 @@ func (t *clientTable) find(key clientKey) *clientState {
 	return t.clients[key]
 }
 
-// evict forgets a client without requests in progress. It prefers one that is far from its limits.
+// evict makes room in a tenant's full table of rate-limited clients. From a sample, it forgets the client
+// without requests in progress that is furthest from its limits, because a forgotten client gets a fresh
+// allowance. It returns false if all sampled clients have requests in progress.
 func (t *clientTable) evict() bool {
 	var victim *clientState
 	var victimKey clientKey

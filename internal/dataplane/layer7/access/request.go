@@ -29,7 +29,9 @@ type Request struct {
 	Size int
 }
 
-// expand returns the text of a template for the request.
+// expand fills in a template for a request to an authenticator or a sign-in URL, with values from the client's
+// request. Templates can repeat a long header, so it fails once all results for one request exceed
+// maxExpandedBytes.
 func (c *check) expand(template lb.Template) (string, error) {
 	parts, err := template.Parts()
 	if err != nil {
@@ -132,8 +134,9 @@ func appendFolded(buffer []byte, name string) []byte {
 	return buffer
 }
 
-// forgedHeaders returns the headers of a client that are spellings of the trusted names, except for those
-// that replacements overwrites.
+// forgedHeaders returns the names of a client's headers that a backend could mistake for one of the trusted
+// names, such as X_User for X-User. The caller removes them, so that a client cannot forge what an
+// authenticator or a rule sets. It omits those that replacements overwrites anyway.
 func forgedHeaders(client http.Header, trusted []string, replacements http.Header) (names []string) {
 	if len(trusted) == 0 {
 		return nil
@@ -154,6 +157,8 @@ func forgedHeaders(client http.Header, trusted []string, replacements http.Heade
 }
 
 // removeConnectionHeaders removes the headers that describe a connection or a body, or control the data plane.
+// They must not be copied from a client to an authenticator, or from an authenticator's answer to another
+// message.
 func removeConnectionHeaders(header http.Header) {
 	for _, name := range []string{
 		"Connection", "Content-Length", "Expect", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade",

@@ -65,7 +65,9 @@ func (c *check) route(request *http.Request) (lb.BackendID, error) {
 	return share.Backend, nil
 }
 
-// changeHeaders applies changes to a request to an authenticator. Their templates read that request.
+// changeHeaders applies a rule's header changes to a request to an authenticator that the tenant serves with
+// that rule. The proxy sends the request straight to the rule's backend, so Envoy cannot apply them. Their
+// templates read that request instead of the client's.
 func (c *check) changeHeaders(request *http.Request, changes lb.HeaderChanges) error {
 	if changes.Empty() {
 		return nil
@@ -238,7 +240,9 @@ func parameterValues(request *http.Request, name string) []string {
 	return nil
 }
 
-// matchPath returns the path and the groups of the rule's expression, or nil if the rule does not match.
+// matchPath matches a path against a rule inside the proxy, to find the rule for an authenticator's URL or the
+// limits for a spelling of a path. It returns the path and the groups of the rule's expression, or nil if the
+// rule does not match.
 func (t *tenant) matchPath(ctx context.Context, rule *lb.Rule, path string) ([]string, error) {
 	var matches bool
 	switch {

@@ -28,7 +28,8 @@ func Listen(ctx context.Context, addr netip.AddrPort) (net.Listener, error) {
 	return config.Listen(ctx, "tcp", addr.String())
 }
 
-// Probe returns the error that Listen would return. It never receives a connection.
+// Probe returns the error that Listen would return, by binding a socket that never receives a connection. Envoy
+// and nginx report a failure to bind only as text, so their data planes call it to find the cause.
 func Probe(addr netip.AddrPort) error {
 	var sockaddr unix.Sockaddr = &unix.SockaddrInet6{Addr: addr.Addr().As16(), Port: int(addr.Port())}
 	family := unix.AF_INET6

@@ -74,7 +74,8 @@ func (b *backend) transport() *http.Transport {
 	return b.pool.Load().Transport
 }
 
-// transportFor returns a transport with HTTP/1.1 for an upgrade, which needs a connection of its own anyway.
+// transportFor returns the backend's shared connection pool, except for an upgrade, such as a WebSocket, to an
+// HTTP/2 backend. That needs HTTP/1.1, and gets a transport for a single connection.
 func (b *backend) transportFor(r *http.Request) *http.Transport {
 	shared := b.transport()
 	if !b.HTTP2 || r.Header.Get("Upgrade") == "" {

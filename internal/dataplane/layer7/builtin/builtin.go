@@ -185,7 +185,9 @@ func (s *Server) start(ctx context.Context, t *table) error {
 	return nil
 }
 
-// admit returns the certificate for a new connection, unless its tenant is at its limit.
+// admit runs during a TLS handshake, which first shows the tenant of a connection. It returns the certificate
+// for the server name, or an error if there is none or the tenant is at its connection limit. On another
+// tenant's listener, it also counts the connection for the host's tenant.
 func (s *Server) admit(t *table, hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	h := t.host(hello.ServerName)
 	if h == nil || t.certificates[h.Certificate] == nil {

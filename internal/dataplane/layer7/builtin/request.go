@@ -100,7 +100,8 @@ func matchesPath(rule *lb.Rule, path string) bool {
 	return ok && (rest == "" || rule.PathType == lb.PathPrefix && (want == "/" || rest[0] == '/'))
 }
 
-// normalize resolves dot segments and repeated slashes. An encoded slash is not a separator.
+// normalize resolves dot segments and repeated slashes in a request's path, so that the rules and the backend
+// see the same path, and /x/../admin cannot avoid the rule for /admin. An encoded slash is not a separator.
 func normalize(u *url.URL) {
 	if !strings.Contains(u.Path, "//") && !strings.Contains(u.Path, "/.") {
 		return

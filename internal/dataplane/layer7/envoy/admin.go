@@ -61,7 +61,9 @@ func (a *admin) do(request *http.Request) ([]byte, error) {
 	return io.ReadAll(response.Body)
 }
 
-// runtime returns the values of the runtime keys that are set.
+// runtime returns the values of the runtime keys that are set. These are Envoy's settings that can change
+// without a new configuration. The proxy and the supervisor use them as switches, and to share state such as
+// Envoy's memory limit and the phase of its replacement.
 func (a *admin) runtime(ctx context.Context) (map[string]string, error) {
 	body, err := a.call(ctx, http.MethodGet, "/runtime", nil)
 	if err != nil {

@@ -54,8 +54,9 @@ func applyBalancing(c *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, k
 	}
 }
 
-// ejectFailingEndpoints counts failed connections and resets. Clients can provoke a backend's own errors, so those must
-// not count, although they do by default.
+// ejectFailingEndpoints makes Envoy take an endpoint out of rotation for a while (eject it) after failed
+// connections and resets. Error responses of the backend must not count, although they do by default, because
+// clients could provoke them to get healthy endpoints ejected.
 func ejectFailingEndpoints(c *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, b *layer7.Backend) {
 	detection := &clusterv3.OutlierDetection{
 		EnforcingConsecutive_5Xx: wrapperspb.UInt32(0),
@@ -88,11 +89,13 @@ func countGatewayFailures(detection *clusterv3.OutlierDetection, options *httpv3
 	options.OutlierDetection = &httpv3.HttpProtocolOptions_OutlierDetection{ErrorMatcher: never}
 }
 
-// countLocalFailures is for backends that may speak gRPC. Envoy skips the matcher for a gRPC status, so UNAVAILABLE and
-// a client's own DEADLINE_EXCEEDED would be gateway failures.
+// countLocalFailures sets when Envoy ejects an endpoint of an HTTP/2 backend, which may speak gRPC. Only the
+// failures that Envoy itself sees ("local" ones) count. countGatewayFailures does not work here, because Envoy
+// would count the gRPC statuses UNAVAILABLE and DEADLINE_EXCEEDED, which a client can provoke.
 //
-// Here, a request first counts as a success when it gets a connection. Resets are therefore never consecutive, and an
-// endpoint that resets every request fails half of its events. That share is checked once per ejectionInterval.
+// Here, a request first counts as a success when it gets a connection. Resets are therefore never consecutive,
+// and an endpoint that resets every request fails half of its events. That share is checked once per
+// ejectionInterval.
 func countLocalFailures(detection *clusterv3.OutlierDetection) {
 	const minResets, failurePercent = 3, 45
 

@@ -16,7 +16,9 @@ import (
 // A virtual host enables blockFilter, so it runs whichever route a request selects.
 var blockFilter = httpFilter{name: "block", config: &httprbacv3.RBAC{}}
 
-// blockParts returns the part that applies h.Block, if any. If Envoy rejects it, the host refuses all requests.
+// blockParts returns the Envoy settings for the host's block list, which refuses clients by their address or
+// headers, or nil if it has none. They form a routePart, so that Envoy validates them before use. If Envoy
+// rejects them, the host refuses all requests.
 func blockParts(h *lb.Host) []*routePart {
 	if h.Block == nil {
 		return nil
@@ -29,8 +31,10 @@ func blockParts(h *lb.Host) []*routePart {
 	}}
 }
 
-// wildcardBlocks returns the last VirtualHost message for a one-label wildcard. It shares a virtual host,
-// and thus the settings of blockFilter, with its outerHost. The message limits each Block to its own names.
+// wildcardBlocks keeps the block lists of two hosts apart that share one Envoy virtual host: a wildcard for one
+// label, such as *.example.com, and the outerHost that serves its longer names, such as a.b.example.com. Envoy
+// has one setting of blockFilter for both, so one list would replace the other. The result is a VirtualHost
+// message that must come last, and limits each list to its own names. It is nil if that is not needed.
 func (l *listener) wildcardBlocks(wildcard *lb.Host) []byte {
 	outer := l.outerHost(wildcard)
 	if outer == nil {

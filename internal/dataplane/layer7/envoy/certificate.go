@@ -55,7 +55,9 @@ func (s *session) selfSignedSecret(name string) (*resource, error) {
 	return newSecret(name, pair.chain, pair.key), nil
 }
 
-// generateSelfSigned uses RSA, because many clients without SNI are too old for ECDSA.
+// generateSelfSigned creates a certificate that is valid for no hostname. Envoy presents it to clients that
+// send no server name (SNI), and gets it as a placeholder for a certificate that it has rejected. The key is
+// RSA, because many clients without SNI are too old for ECDSA.
 func generateSelfSigned() (keyPair, error) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -81,8 +83,8 @@ func generateSelfSigned() (keyPair, error) {
 	}, nil
 }
 
-// checkCertificate applies the rules that Envoy is known to have, which gives a clearer message and
-// saves two listener updates.
+// checkCertificate returns why Envoy would reject a tenant's certificate, or "" if no reason is known. Finding
+// that out before sending it gives the Route's owner a clearer message, and saves two listener updates.
 func checkCertificate(c *layer7.Certificate) string {
 	leaf, err := x509.ParseCertificate(c.Parsed.Certificate[0])
 	if err != nil {
@@ -116,7 +118,8 @@ func checkCertificate(c *layer7.Certificate) string {
 	return ""
 }
 
-// unusableCertificates returns the problems of the certificates that the listener needs.
+// unusableCertificates returns why Envoy cannot use some of the certificates that a listener needs. The
+// listener is then built without them, and the affected Routes get a problem.
 func unusableCertificates(l *layer7.Listener, certificates map[lb.CertificateID]*certificate) map[lb.CertificateID]string {
 	problems := map[lb.CertificateID]string{}
 	if c := certificates[lb.DefaultCertificate()]; l.DefaultCertificateWithoutSNI && c != nil && c.problem != "" {

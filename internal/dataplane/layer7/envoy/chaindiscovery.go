@@ -33,7 +33,9 @@ type filterChain struct {
 	policy lb.TLSPolicy
 }
 
-// sendRequestedChains returns once Envoy has accepted or rejected the chains that it is waiting for.
+// sendRequestedChains sends the TLS filter chains that Envoy's listeners are waiting for, and returns once
+// Envoy has accepted or rejected them. A chain holds the TLS settings of a host, and is a separate xDS
+// resource. They go in batches, because Envoy needs temporary memory to load their certificates.
 func (s *session) sendRequestedChains(ctx context.Context) error {
 	// One chain of each listener goes last, so that the listeners of a new Envoy open together.
 	var first, last []*filterChain

@@ -53,8 +53,10 @@ func requestClientCertificate(c *tlsv3.DownstreamTlsContext, auth *lb.ClientAuth
 	c.SessionTicketKeysType = &tlsv3.DownstreamTlsContext_DisableStatelessSessionResumption{DisableStatelessSessionResumption: true}
 }
 
-// describeClient returns the extension that sets the ssl-client headers before routing. It must follow
-// removeForgedHeaders, because Envoy keeps a header whose new value is empty.
+// describeClient returns the extension that passes the subject, issuer and verification result of a client's
+// TLS certificate in the ssl-client headers. Backends read them, and so do the routes of clientAuthParts, so
+// they are set before routing. It must follow removeForgedHeaders, because Envoy keeps a header whose new value
+// is empty.
 func describeClient(auth *lb.ClientAuth) *corev3.TypedExtensionConfig {
 	headers := []*corev3.HeaderValueOption{
 		setHeader(subjectHeader, "%DOWNSTREAM_PEER_SUBJECT%"),
@@ -83,8 +85,9 @@ func verifyFormat(others []*corev3.HeaderValueOption) string {
 	return fmt.Sprintf("%%CEL(%s > %d ? '%s' : %s)%%", strings.Join(sizes, " + "), lb.MaxHeaderBytes, tooLarge, verifyResult)
 }
 
-// clientAuthParts returns the routes that refuse the clients of h. If Envoy rejects those, the host
-// refuses all requests.
+// clientAuthParts returns the first routes of a host that asks for client certificates, or nil for other hosts.
+// The TLS handshake accepts every client, so these routes enforce the policy: they refuse a certificate that is
+// too large, is not verified, or has the wrong subject. If Envoy rejects them, the host refuses all requests.
 func clientAuthParts(h *lb.Host) []*routePart {
 	auth := h.ClientAuth
 	if auth == nil {

@@ -131,7 +131,9 @@ func collectorTLS(host, caFile string) *corev3.TransportSocket {
 	return tlsSocket(settings)
 }
 
-// addCollector sends the collector's cluster, if there is one. Its rejection affects no listener.
+// addCollector sends Envoy the cluster through which it exports logs and traces to an OpenTelemetry collector,
+// if one is configured. Envoy rejects it while it cannot read the CA file. That must not count as a problem of
+// any listener, so the rejection is kept separately, for awaitWork to retry.
 func (s *session) addCollector(ctx context.Context) error {
 	if s.reporting.collector == nil {
 		return nil
@@ -147,7 +149,9 @@ func (s *session) addCollector(ctx context.Context) error {
 	return nil
 }
 
-// awaitWork serves a session's stream until it is woken. Meanwhile, it retries a rejected collector.
+// awaitWork answers Envoy's xDS requests between two updates, until the session is woken for the next one. If
+// Envoy has rejected the cluster for the OpenTelemetry collector, it retries that meanwhile, because a kubelet
+// may still be mounting the CA file.
 func (s *Server) awaitWork(ctx context.Context, current *session) error {
 	for current.collectorRejection != "" {
 		s.log.Warn("Envoy cannot export to the OpenTelemetry collector; check --otlp-ca-file", "err", current.collectorRejection)
@@ -210,6 +214,8 @@ func (c *collector) accessLog() *accesslogv3.AccessLog {
 	})
 }
 
+// tracing returns the settings with which Envoy traces a share of the requests, and exports the spans to the
+// OpenTelemetry collector. URLs lack their query, which often contains credentials.
 func (c *collector) tracing() *hcmv3.HttpConnectionManager_Tracing {
 	tag := func(name, format string) *tracingv3.CustomTag {
 		return &tracingv3.CustomTag{Tag: name, Type: &tracingv3.CustomTag_Value{Value: format}}

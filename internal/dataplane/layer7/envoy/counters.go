@@ -124,8 +124,9 @@ func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 	return append(samples, s.ejections.samples()...), nil
 }
 
-// readStatistics returns the samples of all Routes, and updates the totals that derive from them. The caller must hold
-// s.reading.
+// readStatistics reads the traffic counters of all Routes from every running Envoy. A read is expensive, so the
+// same one also updates the failed connections for Dials, the request totals for Prometheus, and the ejected
+// endpoints. The caller must hold s.reading.
 func (s *Server) readStatistics(ctx context.Context, desired *update) ([]telemetry.Sample, error) {
 	defer s.dials.postponeRead(time.Now())
 	all := routeStatistics{dialFailures: map[string]uint64{}, ejecting: map[string]bool{}}

@@ -122,7 +122,9 @@ func (d *dialTotals) update(now routeStatistics, c *layer7.Config) {
 	d.backends = next
 }
 
-// successesBetween returns how many requests and connections of some Routes had no backend error.
+// successesBetween returns how many requests and connections of the given Routes had no backend error between
+// two reads of Envoy's statistics. Envoy counts only failed connections by backend, so dialTotals.update uses
+// this as the number of successes to compare them with.
 func successesBetween(before, after []telemetry.Sample, routes map[lb.ObjectRef][]lb.BackendID) map[lb.ObjectRef]float64 {
 	earlier := map[telemetry.Series]telemetry.Counters{}
 	for _, sample := range before {
@@ -154,7 +156,9 @@ func (d *dialTotals) postponeRead(started time.Time) {
 	d.nextRead = time.Now().Add(pause)
 }
 
-// refreshStatistics starts a read in the background if one is due. It returns the desired update, or nil if there is none.
+// refreshStatistics starts a read of Envoy's statistics in the background if one is due. It keeps the results
+// of Dials, Ejections and the request metrics current while nothing calls ReadCounters, without making their
+// callers wait for Envoy. It returns the last Apply's update, or nil if there is none or it has no listeners.
 func (s *Server) refreshStatistics() *update {
 	desired := s.desiredUpdate()
 	if desired == nil || len(desired.config.Listeners) == 0 {

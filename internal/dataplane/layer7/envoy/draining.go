@@ -38,8 +38,10 @@ func (s *Server) NeedsProxy() bool {
 	return false
 }
 
-// followDraining passes the session's phase and s.draining to Envoy until ctx is done. The first calls are
-// unconditional, because the previous proxy process may have left any state.
+// followDraining makes one Envoy ask its clients to reconnect while the proxy is draining, or once a newer
+// Envoy has replaced it. It polls until ctx is done, and also advances and stores that Envoy's phase in a
+// replacement (starting, serving or retired). The first calls are unconditional, because the previous proxy
+// process may have left any state.
 func (s *Server) followDraining(ctx context.Context, current *session) {
 	type state struct {
 		phase    phase

@@ -79,8 +79,9 @@ func ejectionPause(readTime time.Duration) time.Duration {
 	return min(ejectionPauseFactor*readTime, maxEjectionPause)
 }
 
-// tenantsWithStats returns the tenants of the backends whose clusterStatName starts with one of the labels. Envoy ends a
-// label at the first dot.
+// tenantsWithStats returns the tenants for which Envoy's statistics show an ejected endpoint, quoted for a
+// regular expression, so that readEjections lists only their clusters. labels holds the names in those
+// statistics. Each is a clusterStatName, which Envoy has cut off at the first dot.
 func tenantsWithStats(labels map[string]bool, c *layer7.Config) (tenants []string) {
 	if len(labels) == 0 {
 		return nil
@@ -112,7 +113,9 @@ func (e ejectedEndpoints) add(ctx context.Context, a *admin, tenants []string) e
 	return nil
 }
 
-// parseEjection takes a line such as "http/blue/web::10.0.0.7:8080::health_flags::/failed_outlier_check".
+// parseEjection reads one line of Envoy's /clusters page, such as
+// "http/blue/web::10.0.0.7:8080::health_flags::/failed_outlier_check". isEjected is true if the line says that
+// Envoy has taken an endpoint out of rotation after failures.
 func parseEjection(line string) (id lb.BackendID, endpoint netip.AddrPort, isEjected bool) {
 	subject, flags, _ := strings.Cut(line, "::health_flags::")
 	if !strings.Contains(flags, ejectedFlag) {

@@ -253,7 +253,9 @@ func (s *Server) desiredUpdate() *update {
 	return s.desired
 }
 
-// newest returns the session whose problems Apply reports, or nil if no Envoy can accept connections.
+// newest returns the session whose problems Apply reports when several Envoys run during a replacement: the
+// last to connect among those that serve, or else among those that are starting. It returns nil if no Envoy can
+// accept connections.
 func (s *Server) newest() *session {
 	for _, wanted := range []phase{phaseServing, phaseStarting} {
 		for _, session := range slices.Backward(s.sessions) {

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkGroup records whether the host's tunnels refuse the connections of a session's Envoy. They admit only
-// the proxy's primary group and UserID.
+// checkGroup records whether a newly connected Envoy runs with a Unix group that cannot use tunnels. The host's
+// tunnels admit only the proxy's primary group and UserID. collectProblems then tells the owners of the Routes
+// with backends behind a tunnel why those fail.
 func (s *Server) checkGroup(ctx context.Context, current *session) {
 	group, err := listenerGroup(ctx, current.admin.socket)
 	if err != nil {
@@ -34,7 +35,8 @@ func tunnelRefusal(group int) string {
 		"ask the hub administrator to run it with group %d", group, UserID)
 }
 
-// listenerGroup returns the primary group of the process that listens on a unix socket.
+// listenerGroup returns the primary group of the process that listens on a unix socket. checkGroup passes
+// Envoy's admin socket, to find out whether the host's tunnels admit Envoy's connections.
 func listenerGroup(ctx context.Context, socket string) (int, error) {
 	connection, err := dialNoFollow(ctx, socket)
 	if err != nil {

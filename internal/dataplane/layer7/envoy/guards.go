@@ -33,7 +33,9 @@ func encodeStep(h *lb.Host, step lb.Step) []byte {
 	return slices.Concat(redirectToSlash(h, step.Rule), refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule))
 }
 
-// redirectToSlash returns a VirtualHost message that implements lb.Match.RedirectToSlash, or nil.
+// redirectToSlash returns a VirtualHost message that redirects /app to /app/ if the rule's path was written
+// with a final slash (lb.Match.RedirectToSlash). It returns nil for other rules, and if another rule serves
+// /app.
 func redirectToSlash(h *lb.Host, rule *lb.Rule) []byte {
 	if !rule.RedirectToSlash {
 		return nil

@@ -37,7 +37,9 @@ func loadLeftovers(path string) *leftovers {
 	return l
 }
 
-// subtract takes all of Envoy's samples, and returns the traffic of the current Routes. It does not modify samples.
+// subtract returns the traffic of the current Routes from all of Envoy's samples. Envoy keeps the counters of a
+// removed Route until it evicts them, so a Route that returns under the same name would count its old traffic
+// again. subtract saves those values (the leftovers), and deducts them later. It does not modify samples.
 func (l *leftovers) subtract(samples []telemetry.Sample, routes map[lb.ObjectRef]bool) ([]telemetry.Sample, error) {
 	// There are four samples for each Route with traffic, so a needless copy would be a large part of the proxy's memory.
 	isLeftOver := func(sample telemetry.Sample) bool { return !routes[sample.Object] }

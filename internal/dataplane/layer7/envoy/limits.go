@@ -61,7 +61,8 @@ const (
 	pathEnd = "#"
 )
 
-// markLongPaths runs before Envoy matches routes. It appends pathEnd to a copy of the path, and truncates
+// markLongPaths lets Envoy detect a path above lb.MaxPathBytes cheaply, so that hasLongPath can select such
+// requests for status 414. Before Envoy matches routes, it appends pathEnd to a copy of the path, and truncates
 // the copy, so that only a path within the limit keeps that suffix. A CEL expression would cost 15% of the
 // throughput, and a regular expression over 100 KiB in every virtual host.
 func markLongPaths() *corev3.TypedExtensionConfig {
@@ -123,7 +124,9 @@ func quotaFilter(tenant lb.TenantID) *listenerv3.Filter {
 
 var _ layer7.TenantLimiter = (*Server)(nil)
 
-// Load implements layer7.TenantLimiter. While Envoy is replaced, the load of both processes must fit into either.
+// Load implements layer7.TenantLimiter. It reads Envoy's memory use and each tenant's connections and requests,
+// from which the proxy decides what to refuse. It also passes Envoy's memory limit to the reservations for
+// enlarged requests and compressors. While Envoy is replaced, the load of both processes must fit into either.
 func (s *Server) Load(ctx context.Context) (layer7.Load, error) {
 	sums := map[string]float64{}
 	limit := math.Inf(1)
@@ -238,8 +241,9 @@ func (s *Server) Refuse(ctx context.Context, refusals map[lb.TenantID]layer7.Ref
 	return s.eachEnvoy(func(a *admin) error { return s.refuseIn(ctx, a, refusals) })
 }
 
-// refuseIn updates the runtime keys of one Envoy, so that it applies exactly the given refusals, and reports long
-// requests only if that is wanted. It sends only the keys that differ.
+// refuseIn makes one Envoy refuse new connections or requests of exactly the given tenants, which are at their
+// limits. It also switches the reports about long requests, which the proxy needs to find the heaviest clients.
+// Both are runtime keys, which drain no connections when they change. It sends only the keys that differ.
 func (s *Server) refuseIn(ctx context.Context, a *admin, refusals map[lb.TenantID]layer7.Refusal) error {
 	current, err := a.runtime(ctx)
 	if err != nil {
@@ -270,7 +274,9 @@ func (s *Server) desiredBackends() map[lb.BackendID]*layer7.Backend {
 	return desired.config.Backends
 }
 
-// refusalKeys returns the runtime keys and values that put refusals into effect.
+// refusalKeys returns the runtime keys with which Envoy refuses new work of the tenants that are at their
+// limits. One key makes quotaFilter close a tenant's new connections. The others set the circuit breakers of
+// all its clusters to zero, because Envoy has no limit that spans clusters.
 func refusalKeys(refusals map[lb.TenantID]layer7.Refusal, backends map[lb.BackendID]*layer7.Backend) map[string]string {
 	keys := map[string]string{}
 	if len(refusals) == 0 {

@@ -55,8 +55,9 @@ type host struct {
 
 func listenerName(l *layer7.Listener) string { return l.Bind.String() }
 
-// encodeHosts takes the unchanged hosts from previous, which may be nil, and encodes the others. The
-// caller must validate the returned parts, and then call assemble.
+// encodeHosts converts each host of the listener to Envoy's routes and TLS filter chain, and takes the
+// unchanged hosts from previous, which may be nil. It returns the newly encoded rules. The caller must have
+// Envoy validate those, so that an invalid rule cannot block a whole route table, and then call assemble.
 func (l *listener) encodeHosts(previous *listener) (added []*routePart) {
 	var reusable map[*lb.Host]*host
 	if previous != nil && previous.source.TLS == l.source.TLS && slices.Equal(previous.source.Sources, l.source.Sources) &&
@@ -78,8 +79,9 @@ func (l *listener) encodeHosts(previous *listener) (added []*routePart) {
 	return added
 }
 
-// assemble builds the listener's resources from the pieces of its hosts. previous is the TLS listener
-// that it replaces, or an empty one.
+// assemble builds the Envoy listener and its route tables from the results of encodeHosts, and records the
+// problems of its Routes. previous is the TLS listener that it replaces, or an empty one. paced holds the
+// tenants whose TLS changes must wait, because they have made too many recently.
 func (l *listener) assemble(previous *listener, paced map[lb.TenantID]bool) {
 	if l.source.TLS {
 		l.assembleTLS(previous, paced)

@@ -140,8 +140,9 @@ func (l *listener) newSelection(chains hostChains, withoutSNI *filterChain) sele
 	return s
 }
 
-// causeOf returns the tenant that is responsible for a host. A reserved name has no tenant, and exists
-// only because a tenant's wildcard covers it.
+// causeOf returns the tenant to charge for the listener update that a host causes. That is normally its owner.
+// A reserved name has none: it has an entry only to keep its clients from a wildcard that covers it, so the
+// owner of that wildcard is charged.
 func (l *listener) causeOf(h *lb.Host) lb.TenantID {
 	if h.Tenant != "" {
 		return h.Tenant
@@ -186,7 +187,9 @@ func (s selection) bytes() (bytes int) {
 	return bytes
 }
 
-// changedTenants returns the tenants for which l does not serve the wanted selection.
+// changedTenants returns the tenants whose TLS server names should select other filter chains than they do in
+// l. Envoy keeps a replaced listener in memory while it drains, so selectChains either has these tenants
+// charged for the update, or delays their changes.
 func (l *listener) changedTenants(wanted selection) map[lb.TenantID]bool {
 	tenants := map[lb.TenantID]bool{}
 	for serverName, chain := range wanted {
@@ -322,8 +325,10 @@ func isReplacedByOwner(previous, next *layer7.Listener) bool {
 	return previous.TLS != next.TLS || ownerChose && !previous.ReadsRequestsLike(next)
 }
 
-// withoutDelayedListeners returns a copy of c that lacks the new and replaced listeners of paced tenants,
-// and sets s.delayedListeners. A shared listener is never delayed, because its guests would suffer.
+// withoutDelayedListeners returns a copy of c without the new and replaced listeners of the tenants in s.paced,
+// and stores those in s.delayedListeners. Such tenants have changed their listeners so often that the draining
+// ones use too much of Envoy's memory. A shared listener is never delayed, because it also serves other
+// tenants.
 func (s *session) withoutDelayedListeners(c *layer7.Config) *layer7.Config {
 	served := *c
 	served.Listeners = nil

@@ -64,7 +64,9 @@ func countRunning(ctx context.Context, dir string) (count int) {
 	return count
 }
 
-// eachEnvoy calls f for every process. It fails if f fails for a running one, or if there is none.
+// eachEnvoy calls f with the admin interface of every Envoy on the host, of which there are several during a
+// replacement. It skips the sockets of those that have exited. It fails if f fails for a running one, or if
+// there is none.
 func (s *Server) eachEnvoy(f func(*admin) error) error {
 	var results []error
 	for _, socket := range adminSockets(s.dir) {

@@ -19,9 +19,10 @@ import (
 // pass over the headers takes 4% less of a request's time than a pass for each character. \C is any byte.
 const forEnvoyOrPunctuated = `(?:` + lb.EnvoyHeaderPrefix + `|[-a-z0-9]*[` + lb.HeaderPunctuation + `])\C*`
 
-// removeForgedHeaders returns the extension that applies StrictHeaderNames and removes a client's
-// lb.ProxyHeaders before routing. Each filter chain has its own automaton for an expression, which grows with
-// the names that clients send, so the only expression here has few states.
+// removeForgedHeaders returns the extension that removes, before routing, a client's own versions of the
+// headers that backends trust (lb.ProxyHeaders) or that control Envoy. With StrictHeaderNames, it also removes
+// all names with punctuation, such as X_Real_IP. Each filter chain has its own automaton for an expression,
+// which grows with the names that clients send, so the only expression here has few states.
 func removeForgedHeaders(l *layer7.Listener) []*corev3.TypedExtensionConfig {
 	forbidden := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Prefix{Prefix: lb.EnvoyHeaderPrefix}}
 	if l.StrictHeaderNames {
@@ -77,7 +78,9 @@ func anySpelling(name string) (sequence []string) {
 	return sequence
 }
 
-// otherSpellings is like anySpelling, but its sequences do not match the name itself.
+// otherSpellings returns patterns for the names that a backend could mistake for a header's name, such as
+// x_real_ip for x-real-ip, so that Envoy can remove forged ones. Each pattern is a sequence like that of
+// anySpelling in which one hyphen must be another separator, so none matches the name itself.
 func otherSpellings(name string) (sequences [][]string) {
 	for i, expression := range anySpelling(name) {
 		if expression == anySeparator {
@@ -89,8 +92,9 @@ func otherSpellings(name string) (sequences [][]string) {
 	return sequences
 }
 
-// anySequence returns an expression that matches each sequence of expressions. It contains their common
-// prefixes only once, which keeps the automaton small.
+// anySequence returns one regular expression that matches any of the sequences, each of which is a list of
+// expressions to concatenate. forgedAliasPattern uses it for the many spellings of trusted header names. It
+// contains their common prefixes only once, which keeps Envoy's automaton small.
 func anySequence(sequences [][]string) string {
 	var alternatives []string
 	remainders := map[string][][]string{}
@@ -111,7 +115,8 @@ func anySequence(sequences [][]string) string {
 	return "(?:" + strings.Join(alternatives, "|") + ")"
 }
 
-// setProxyHeaders returns the lb.ProxyHeaders that a route table sets. Envoy omits those whose value is
+// setProxyHeaders returns the headers that tell backends about the original request, such as the client's
+// address and the scheme (lb.ProxyHeaders). A route table sets them, and Envoy omits those whose value is
 // empty. The connection manager sets the request ID.
 func setProxyHeaders(l *layer7.Listener) (options []*corev3.HeaderValueOption) {
 	formats := map[lb.HeaderValue]string{

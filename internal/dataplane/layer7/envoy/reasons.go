@@ -93,7 +93,8 @@ func statusOf(in *datav3.HTTPAccessLogEntry) uint32 {
 	return cmp.Or(statusesByGRPCCode[response.GetResponseHeaders()[grpcStatusHeader]], status)
 }
 
-// reasonFor says why Envoy answered or ended a request, or is empty if it did neither.
+// reasonFor returns the explanation that live access logs show for a request that Envoy answered or ended
+// itself, such as "denied by the allow list". It is empty if Envoy did neither.
 func reasonFor(in *datav3.HTTPAccessLogEntry) string {
 	common := in.GetCommonProperties()
 	status := statusOf(in)
@@ -119,7 +120,9 @@ func reasonFor(in *datav3.HTTPAccessLogEntry) string {
 
 var validAuthorityRegexp = regexp.MustCompile("^" + validAuthority + "$")
 
-// refusalReason finds out which filter has refused a request, because Envoy reports all of them alike.
+// refusalReason returns the reason that live access logs show for a request that a fault filter has refused: a
+// path that is too long, an invalid port in the Host header, or a hidden dot segment. Envoy reports all three
+// alike, so it infers the cause from the status and the Host header.
 func refusalReason(in *datav3.HTTPAccessLogEntry) string {
 	authority := in.GetRequest().GetAuthority()
 	switch {
@@ -161,7 +164,8 @@ func failureReason(common *datav3.AccessLogCommon, details string) string {
 	return ""
 }
 
-// connectReason takes Envoy's description of a failed connection, for which it has no code.
+// connectReason returns the reason that live access logs show for a failed connection to a backend. It searches
+// Envoy's description of the failure, because Envoy has no code for the cause.
 func connectReason(description string) string {
 	switch {
 	case strings.Contains(description, "refused"):

@@ -48,7 +48,9 @@ const (
 	maxPause      = 2500 * time.Millisecond
 )
 
-// identify waits for Envoy's first request, and finds its admin socket and its phase.
+// identify waits for the first request of a newly connected Envoy, whose ID names its admin socket. It then
+// reads from Envoy whether that is starting, serving or retired (its phase), so that a restarted proxy
+// continues a replacement of Envoy where the previous process left it.
 func (s *Server) identify(ctx context.Context, current *session) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -119,8 +121,9 @@ func (s *session) isTerminating(ctx context.Context) bool {
 	return runtime[terminatingKey] != ""
 }
 
-// admit marks a configured Envoy as serving, or retires it if it rejects something that its predecessor
-// serves. The caller must hold s.mu.
+// admit decides whether a starting Envoy may replace the running one, for example in an upgrade. Once it is
+// configured, admit marks it as serving, which makes its Pod ready. If it rejects something that its
+// predecessor serves, admit retires it instead, so that the predecessor stays. The caller must hold s.mu.
 func (s *Server) admit(ctx context.Context, candidate *session) {
 	if candidate.completed == nil || s.awaitsOtherEnvoys(ctx) {
 		return

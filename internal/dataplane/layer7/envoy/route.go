@@ -44,8 +44,10 @@ func routeParts(l *layer7.Listener, h *lb.Host) (parts []*routePart) {
 	return parts
 }
 
-// served returns a VirtualHost message with the routes of the part. If Envoy has rejected those, the
-// message is empty, or refuses the requests that reach it if one of the rules restricts access.
+// served returns a VirtualHost message with the routes of the part, which is a run of rules of one Route. If
+// Envoy has rejected them in validation, they are omitted, so that the rest of the host still works. If one of
+// those rules restricts access, the message instead refuses all requests that reach it, because a later rule
+// would otherwise serve them to everyone.
 func (p *routePart) served(h *lb.Host) []byte {
 	if p.rejection == "" {
 		return p.encoded

@@ -34,8 +34,9 @@ const (
 	clientKey = "fairlead-client"
 )
 
-// authenticationService fails if the proxy stays unreachable for about 90 seconds, which covers a slow
-// replacement of its Pod. Each pause is random, and lasts half of its limit on average.
+// authenticationService returns the settings with which Envoy calls the proxy to authenticate a request. Its
+// retries make requests wait while the proxy restarts. They end after about 90 seconds, which covers a slow
+// replacement of the proxy's Pod. Each pause is random, and lasts half of its limit on average.
 func authenticationService(retryOn string) *corev3.GrpcService {
 	return &corev3.GrpcService{
 		TargetSpecifier: proxyService(),

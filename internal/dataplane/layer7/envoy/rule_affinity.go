@@ -59,7 +59,9 @@ func sessionOverride(state *corev3.TypedExtensionConfig) *sessionv3.StatefulSess
 	}
 }
 
-// hashPolicies returns a policy for each variable of a valid template. Its text does not tell requests apart.
+// hashPolicies returns the parts of a request that Envoy hashes to choose an endpoint, for a rule with affinity
+// by a hash key. There is one policy for each variable of the key, which must be valid. Its literal text is
+// omitted, because that is the same for all requests.
 func hashPolicies(key lb.Template) (policies []*routev3.RouteAction_HashPolicy) {
 	parts, _ := key.Parts()
 	for _, part := range parts {

@@ -60,8 +60,10 @@ func applyBufferBody(route *routev3.Route, rule *lb.Rule) {
 	route.TypedPerFilterConfig[bufferBodyFilter.name] = enabledWithoutSettings()
 }
 
-// forUploadsWithoutLength returns a filter that runs those with the given configurations for such requests, except
-// upgrades. It creates nothing for other requests.
+// forUploadsWithoutLength returns a filter that runs the filters in configs only for POST, PUT and PATCH
+// requests that have no Content-Length and are not upgrades. bufferBodyFilter buffers such bodies to add that
+// header, without which backends such as Django read an empty body. Envoy creates none of the filters for other
+// requests.
 func forUploadsWithoutLength(name string, configs ...proto.Message) *corev3.TypedExtensionConfig {
 	var filters []*corev3.TypedExtensionConfig
 	for _, config := range configs {
@@ -103,8 +105,10 @@ func markBuffered() *tometadatav3.Config {
 	return &tometadatav3.Config{RequestRules: []*tometadatav3.Config_Rule{saveHeader(":method", bufferedKey)}}
 }
 
-// enlargeBuffer raises the request's limit for buffered data, and passes the body on. No other filter does that
-// without refusing larger bodies. Despite its name, it writes no files, because its limit for storage is 0.
+// enlargeBuffer lets Envoy buffer more of one request, so that holdBody can wait for a whole upload and
+// Content-Length can be added. It uses the file system buffer filter, because no other one raises that limit
+// without refusing larger bodies. The filter passes the body on, and writes no files, because its limit for
+// storage is 0.
 func enlargeBuffer() *bufferv3.FileSystemBufferFilterConfig {
 	stream := &bufferv3.BufferBehavior_StreamWhenPossible_{StreamWhenPossible: &bufferv3.BufferBehavior_StreamWhenPossible{}}
 	bypass := &bufferv3.BufferBehavior_Bypass_{Bypass: &bufferv3.BufferBehavior_Bypass{}}
@@ -120,8 +124,10 @@ func enlargeBuffer() *bufferv3.FileSystemBufferFilterConfig {
 	}
 }
 
-// holdBody waits for the end of a body, or for more than lb.MaxBufferedBodyBytes. It then fails to reach a server
-// that does not exist, and lets the request continue.
+// holdBody pauses an upload without Content-Length until its body ends or exceeds lb.MaxBufferedBodyBytes, so
+// that addBodyLength can add that header. It authorizes nothing, and uses the ext_authz filter only because
+// that waits for a body. The filter then fails to reach a server that does not exist, and lets the request
+// continue.
 func holdBody() *extauthzv3.ExtAuthz {
 	return &extauthzv3.ExtAuthz{
 		Services: &extauthzv3.ExtAuthz_GrpcService{GrpcService: &corev3.GrpcService{

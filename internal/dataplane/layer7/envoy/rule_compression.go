@@ -37,7 +37,9 @@ var compressedTypes = []string{
 	"image/svg+xml", "text/css", "text/csv", "text/html", "text/javascript", "text/plain", "text/xml",
 }
 
-// applyCompression must run after applyResponseRewrites. compressorBytes depends on its settings.
+// applyCompression makes Envoy compress a route's responses with the rule's encodings. A compressor needs much
+// memory, so each response is first marked to be skipped, and the proxy removes that mark if there is room. It
+// must run after applyResponseRewrites. compressorBytes depends on its settings.
 func applyCompression(route *routev3.Route, rule *lb.Rule) {
 	if rule.Compression == (lb.Compression{}) || route.GetRoute() == nil {
 		return
@@ -77,7 +79,9 @@ func compressorBytes(c lb.Compression) int64 {
 	return 320 << 10
 }
 
-// askForCompressor returns the filter that lets the proxy remove skipCompressionHeader.
+// askForCompressor returns the filter with which Envoy asks the proxy for the memory to compress one response.
+// The proxy agrees by removing skipCompressionHeader, and reserves the memory until the response ends. If it
+// declines or is down, the response is not compressed.
 func askForCompressor(rule *lb.Rule) *corev3.TypedExtensionConfig {
 	r := reservation{Tenant: rule.Tenant, Bytes: compressorBytes(rule.Compression)}
 	headers := []*matcherv3.StringMatcher{exactMatcher(":status"), exactMatcher("content-type"), exactMatcher("content-encoding")}

@@ -72,8 +72,9 @@ func originMatchers(c *lb.CORS) (matchers []*matcherv3.StringMatcher) {
 
 func sendsWildcardOrigin(c *lb.CORS) bool { return c.IngressStyle && c.AllowsAnyOrigin() }
 
-// corsRoutes returns the routes that precede route, for the cases that corsFilter cannot handle. It can add
-// headers to route.
+// corsRoutes returns the extra routes that precede route for an Ingress's CORS policy. Envoy's CORS filter
+// never answers with the origin "*", and ignores routes without a backend, such as redirects. In those two
+// cases, routes answer the preflight requests and add the headers themselves. It can add headers to route.
 func corsRoutes(route *routev3.Route, c *lb.CORS) (routes []*routev3.Route) {
 	switch {
 	case c == nil || !c.IngressStyle:

@@ -36,7 +36,9 @@ func applyDestination(route *routev3.Route, rule *lb.Rule) {
 	action.ClusterNotFoundResponseCode = routev3.RouteAction_INTERNAL_SERVER_ERROR
 }
 
-// upgradeRoute returns a copy of the route of a rule that takes its upgrades, and forwards them with HTTP/1.1.
+// upgradeRoute returns a copy of a rule's route that takes only its upgrades, such as WebSockets, and sends
+// them to separate clusters. Those always use HTTP/1.1, because few HTTP/2 backends support upgrades. They also
+// eject no endpoints, because Envoy counts each WebSocket that a Pod closes as a failure.
 func upgradeRoute(original *routev3.Route, rule *lb.Rule) *routev3.Route {
 	route := proto.CloneOf(original)
 	matchUpgrades(route, true)

@@ -135,8 +135,9 @@ func inputMatches(input proto.Message, value *xdsmatcherv3.StringMatcher) *xdsma
 	}
 }
 
-// errorPageRoutes returns a VirtualHost message with a route for each error backend of the parts. These
-// routes do not enable errorPagesFilter, so a page is never replaced again.
+// errorPageRoutes returns a VirtualHost message with the routes that fetch a host's custom error pages, for
+// each error backend of its rules. They must be the host's first routes, because Envoy routes a failed request
+// again to get its page. They do not enable errorPagesFilter, so a page is never replaced again.
 func errorPageRoutes(l *layer7.Listener, parts []*routePart) []byte {
 	host := &routev3.VirtualHost{}
 	seen := map[lb.BackendID]bool{}

@@ -49,7 +49,9 @@ func applyReservation(route *routev3.Route, rule *lb.Rule) {
 	requireReservation(route, reservation{Tenant: rule.Tenant, Bytes: budget.HeldGrowth(rule)}, budget.SmallRequestBytes(rule))
 }
 
-// requireReservation makes each request above smallBytes hold r until its response ends.
+// requireReservation makes Envoy reserve memory with the proxy before a route enlarges a request, for example
+// by copying headers. A burst of such requests could otherwise fill the memory that all tenants share. Only
+// requests above smallBytes ask, and each holds r until its response ends. If the proxy is down, they pass.
 func requireReservation(route *routev3.Route, r reservation, smallBytes int64) {
 	processor := &extprocv3.ExternalProcessor{
 		GrpcService: &corev3.GrpcService{
@@ -80,7 +82,8 @@ func requireReservation(route *routev3.Route, r reservation, smallBytes int64) {
 	})
 }
 
-// isLargerThan returns the CEL expression "request.total_size > bytes".
+// isLargerThan returns the CEL condition "request.total_size > bytes", as a syntax tree. requireReservation
+// uses it to spare small requests the call to the proxy.
 func isLargerThan(bytes int64) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	request := &expr.Expr{Id: 1, ExprKind: &expr.Expr_IdentExpr{IdentExpr: &expr.Expr_Ident{Name: "request"}}}
 	size := &expr.Expr{Id: 2, ExprKind: &expr.Expr_SelectExpr{SelectExpr: &expr.Expr_Select{Operand: request, Field: "total_size"}}}

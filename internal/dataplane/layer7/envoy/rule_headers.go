@@ -48,8 +48,9 @@ func headerFormat(h lb.Header) string {
 	return escapeFormat(h.Value)
 }
 
-// quoteForCEL returns a string literal for ASCII text. It escapes the characters that are special in CEL, or in
-// the format string around it.
+// quoteForCEL returns a CEL string literal for a tenant's header value, which must be ASCII. It escapes the
+// characters that are special in CEL, or in the Envoy format string around it, so that the value cannot inject
+// an expression.
 func quoteForCEL(text string) string {
 	var quoted strings.Builder
 	for _, c := range []byte(text) {

@@ -13,7 +13,9 @@ import (
 // idempotentRetries is the format string for the conditions that extend the default policy.
 const idempotentRetries = "%CEL(request.method in ['POST', 'PATCH', 'LOCK'] ? '' : 'reset,retriable-status-codes')%"
 
-// applyRetry relies on applyDestination to select clusters without a policy, which would replace the route's.
+// applyRetry makes Envoy repeat a route's failed requests according to the rule's attempts, statuses and
+// timeouts. It relies on applyDestination to select clusters without a retry policy, which would replace the
+// route's.
 func applyRetry(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRoute()
 	if action == nil || rule.Retry == nil {

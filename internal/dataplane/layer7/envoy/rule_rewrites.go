@@ -46,7 +46,8 @@ func pathRewrite(rule *lb.Rule) *matcherv3.RegexMatchAndSubstitute {
 	return replacePath(".*", escapePath(rule.RewritePath))
 }
 
-// replacePrefix follows the table in Gateway API's HTTPPathModifier.ReplacePrefixMatch.
+// replacePrefix returns the rewrite that replaces a path's prefix, so that /api/users becomes /v2/users, for
+// example. It treats final slashes as the table in Gateway API's HTTPPathModifier.ReplacePrefixMatch specifies.
 func replacePrefix(prefix, replacement string) *matcherv3.RegexMatchAndSubstitute {
 	from := regexp.QuoteMeta(strings.TrimSuffix(prefix, "/"))
 	to := escapePath(strings.TrimRight(replacement, "/"))

@@ -62,8 +62,10 @@ func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xds
 	return matcher
 }
 
-// hostsToMatch returns the hosts that need an entry in the matcher. The longest name is first, because
-// the first wildcard that matches wins. hasSelfSigned is true if the other names get the generatedCertificate.
+// hostsToMatch returns the hosts that need an entry in the matcher that selects a TLS filter chain by server
+// name. It omits as many as it can, because each change of the matcher replaces the listener. The longest name
+// is first, because the first wildcard that matches wins. hasSelfSigned is true if the other names get the
+// generatedCertificate.
 func hostsToMatch(hosts []*lb.Host, chains hostChains, hasSelfSigned bool) (needed []*lb.Host) {
 	hasCatchAll := slices.ContainsFunc(hosts, func(h *lb.Host) bool {
 		return chains[h] != nil && (h.Name == "" || lb.IsWildcard(h.Name))

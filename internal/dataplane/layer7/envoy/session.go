@@ -70,7 +70,9 @@ func newSession(stream *stream, admin *admin, reporting reporting) *session {
 	}
 }
 
-// sync updates Envoy in an order in which no resource ever refers to a missing one.
+// sync makes one Envoy process serve c, and returns the problems of the listeners and Routes that it rejects or
+// that must wait. It sends backends, then certificates, routes and listeners, and removes unused resources
+// last, so that no resource ever refers to a missing one.
 func (s *session) sync(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	s.paced = s.pacer.advance(time.Now())
 	c = s.withoutDelayedListeners(c)
@@ -293,7 +295,9 @@ func (s *session) retrySecret(ctx context.Context, cert *certificate) error {
 	return nil
 }
 
-// buildListeners encodes the hosts that have changed, and waits for Envoy to validate their rules.
+// buildListeners builds the Envoy resources of c's listeners in s.listeners, from which replaceListeners sends
+// them. It encodes only the hosts that have changed. Envoy first validates their rules in a table without
+// traffic, so that an invalid rule can be left out instead of blocking the rules of other tenants.
 func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 	listeners := make(map[string]*listener, len(c.Listeners))
 	var changed []*listener
@@ -440,7 +444,9 @@ func (s *session) startTLSListeners(ctx context.Context) error {
 	return s.awaitListening(ctx)
 }
 
-// awaitListening polls Envoy until its new listeners accept connections.
+// awaitListening polls Envoy until its new listeners accept connections, and sends the filter chains and route
+// tables that they request meanwhile. Envoy acknowledges a listener before that, so the proxy would otherwise
+// confirm a change too early.
 func (s *session) awaitListening(ctx context.Context) error {
 	listening := s.admin.warmed
 	if s.completed == nil {

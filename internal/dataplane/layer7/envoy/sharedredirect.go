@@ -28,8 +28,9 @@ func (l *listener) canShareRedirects() bool {
 	return !l.source.TLS && !l.reporting.stdout && l.reporting.collector == nil
 }
 
-// onlyRedirects reports whether sharedRedirect can replace the virtual host of h. It compares the complete
-// routes, so a host with any other setting, such as a restriction or a live log, keeps its own.
+// onlyRedirects reports whether a host on a port without TLS does nothing but redirect to HTTPS. Such hosts
+// share the single virtual host of sharedRedirect, which makes updates of the route table faster. It compares
+// the complete routes, so a host with any other setting, such as a restriction or a live log, keeps its own.
 func (l *listener) onlyRedirects(h *lb.Host, routes []byte) bool {
 	if !l.canShareRedirects() || len(h.Rules) != 1 || !h.Rules[0].RedirectToHTTPS {
 		return false
@@ -42,7 +43,9 @@ func (l *listener) onlyRedirects(h *lb.Host, routes []byte) bool {
 	}))
 }
 
-// sharedRedirect returns the virtual host that redirects the hosts to HTTPS, or nil if there are none.
+// sharedRedirect returns one virtual host for all the hosts that only redirect to HTTPS, or nil if there are
+// none. Envoy rebuilds every virtual host of a table for each change, so sharing one makes updates faster. Its
+// metadata maps each hostname to its Route, for the traffic counters.
 func sharedRedirect(hosts []*lb.Host) []byte {
 	if len(hosts) == 0 {
 		return nil

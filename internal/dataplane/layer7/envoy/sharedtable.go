@@ -16,7 +16,10 @@ func (l *listener) sharedTableName(tenant lb.TenantID) string {
 	return listenerName(l.source) + "/_" + string(tenant)
 }
 
-// sharedTables returns a table for each tenant that has a filter chain with SharesConnections.
+// sharedTables returns one route table for each tenant whose TLS hosts share connections (SharesConnections).
+// Browsers reuse a connection for all hosts that its certificate covers, and not all of them retry after status
+// 421. A connection to one of these hosts must therefore reach the tenant's others too, but no host outside
+// that set.
 func (l *listener) sharedTables(chains hostChains, withoutSNI *filterChain, header []byte) (tables []*resource) {
 	var tenants []lb.TenantID
 	hosts := map[lb.TenantID][]*lb.Host{}
@@ -50,7 +53,9 @@ func (l *listener) sharedTables(chains hostChains, withoutSNI *filterChain, head
 	return tables
 }
 
-// tablesNaming returns the tenants whose shared table must serve h, or keep it from one of their patterns.
+// tablesNaming returns the tenants whose shared TLS route table needs an entry for h. That is h's own tenant if
+// h shares connections, and each tenant with a wildcard or default host that covers h's name, which would
+// otherwise serve h's requests. patterns maps the names of those wildcard and default hosts to their tenants.
 func tablesNaming(h *lb.Host, patterns map[string]lb.TenantID) (tenants []lb.TenantID) {
 	if h.SharesConnections {
 		tenants = append(tenants, h.Tenant)

@@ -61,8 +61,11 @@ var rematchingFilters = []string{
 	bufferBodyFilter.name, // It has no settings, and does no harm to a route that would stream.
 }
 
-// mergeSlashes returns a VirtualHost message with the route that precedes those of the parts. It is empty
-// if no rule of the host depends on the path.
+// mergeSlashes returns a VirtualHost message with a route that precedes a host's rules, and takes the paths
+// whose repeated slashes could select another rule, such as //admin. The proxy merges the slashes, and Envoy
+// matches the routes again. If the rules need different filters, or the proxy is down, the client is redirected
+// to the merged path instead. Other paths stay unchanged, as signed requests require. The message is empty if
+// no rule of the host depends on the path.
 func mergeSlashes(h *lb.Host, parts []*routePart) []byte {
 	depth := matchDepth(h)
 	if depth == 0 {
@@ -97,7 +100,8 @@ func mergeSlashes(h *lb.Host, parts []*routePart) []byte {
 	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{route}})
 }
 
-// matchDepth returns the number of leading segments of a path that the host's rules depend on. Guards do
+// matchDepth returns the number of leading segments of a path that the host's rules depend on, or wholePath for
+// all. Repeated slashes after those cannot select another rule, so mergeSlashes leaves them alone. Guards do
 // not count, because they match repeated slashes.
 func matchDepth(h *lb.Host) (depth int) {
 	for _, rule := range h.Rules {
@@ -111,7 +115,8 @@ func matchDepth(h *lb.Host) (depth int) {
 	return min(depth, wholePath)
 }
 
-// matchRepeatedSlashes matches the paths that have an empty segment among the first depth ones.
+// matchRepeatedSlashes matches the paths that have an empty segment among the first depth ones, such as /a//b
+// for depth 2. mergeSlashes merges only those, because only they could select another rule.
 func matchRepeatedSlashes(depth int) *routev3.RouteMatch {
 	if depth == 1 {
 		return &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "//"}}
@@ -128,7 +133,9 @@ func matchRepeatedSlashes(depth int) *routev3.RouteMatch {
 	}
 }
 
-// servedRoutes omits the routes that only answer or redirect, on which further filters do no harm.
+// servedRoutes returns the routes on which a request may continue after its repeated slashes are merged, so
+// that filtersForAll can compare their filters. It omits those without a backend and without filters, which
+// only answer or redirect, so that further filters do no harm.
 func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 	var all routev3.VirtualHost
 	for _, part := range parts {
@@ -144,8 +151,10 @@ func servedRoutes(h *lb.Host, parts []*routePart) []*routev3.Route {
 	})
 }
 
-// filtersForAll returns the filter settings with which a request can continue on any of the routes. It
-// reports false if there are none.
+// filtersForAll returns the filter settings for the route that merges repeated slashes. Envoy selects a
+// request's filters only once, so that route must enable those of all routes on which the request may continue,
+// or a restriction would be skipped. It reports false if the routes differ in a filter that would keep the
+// first route's settings. Clients must then be redirected instead.
 func filtersForAll(routes []*routev3.Route) (map[string]*anypb.Any, bool) {
 	filters := map[string]*anypb.Any{}
 	for _, route := range routes {
@@ -165,8 +174,10 @@ func filtersForAll(routes []*routev3.Route) (map[string]*anypb.Any, bool) {
 	return filters, true
 }
 
-// answerRematch answers mergeFilter, and authenticationFilter or passwordFilter if the request has continued on a
-// route without that filter. It returns nil for other questions.
+// answerRematch answers the ext_authz calls for a path with repeated slashes. To mergeFilter, it returns the
+// merged path, with which Envoy matches the routes again. Such a request has the authentication filters of all
+// the host's rules enabled, so a call without settings means that its new route needs no such check, and is
+// allowed. It returns nil for ordinary calls, which the caller must authenticate.
 func answerRematch(in *authv3.AttributeContext) *authv3.CheckResponse {
 	allowed := &authv3.OkHttpResponse{}
 	switch settings := in.GetContextExtensions(); {

@@ -106,7 +106,8 @@ func replaceSocket(path string) (net.Listener, error) {
 	return socket, nil
 }
 
-// dialNoFollow connects to a unix socket. The kernel refuses the connection if path is a symbolic link.
+// dialNoFollow connects to a unix socket, and fails if path is a symbolic link. Envoy can replace any entry of
+// the socket directory, and must not be able to make the proxy connect to another socket of the host.
 func dialNoFollow(ctx context.Context, path string) (net.Conn, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

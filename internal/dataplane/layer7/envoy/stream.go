@@ -184,8 +184,9 @@ func (s *stream) handle(c *collection, request *discoveryv3.DeltaDiscoveryReques
 	s.offer(c, wanted...)
 }
 
-// offer sends the resources that Envoy wants and does not have, and returns them. It keeps all
-// resources for later subscriptions.
+// offer makes xDS resources available to Envoy. It sends and returns those that Envoy wants and does not have
+// in this version, and keeps all for later subscriptions. Envoy rejects a response as a whole, so each resource
+// gets its own unless c.batch is set. Call settle to wait for Envoy's answers.
 func (s *stream) offer(c *collection, resources ...*resource) (sent []*resource) {
 	for _, r := range resources {
 		c.offered[r.Name] = r

@@ -132,7 +132,9 @@ func (l *listener) ownVirtualHost(h *lb.Host) []byte {
 	return cached.virtualHost
 }
 
-// plainVirtualHosts returns the virtual hosts of a listener without TLS.
+// plainVirtualHosts returns the virtual hosts in the route table of a listener without TLS. Envoy's wildcards
+// match any number of labels, so a wildcard for one label also gets the routes of the host that serves the
+// longer names. The hosts that only redirect to HTTPS share one virtual host.
 func (l *listener) plainVirtualHosts() (all []byte) {
 	notFound := unknownHost(l.source)
 	if lb.FindHost(l.source.Hosts, "") == nil {
@@ -159,7 +161,8 @@ func (l *listener) plainVirtualHosts() (all []byte) {
 	return append(all, sharedRedirect(redirected)...)
 }
 
-// tlsTable returns the table for the connections to a host.
+// tlsTable returns the route table for the TLS connections whose server name selected h. A separate table keeps
+// such a connection from reaching hosts with other TLS settings. It is cached if no other host affects it.
 func (l *listener) tlsTable(h *lb.Host, header []byte) *resource {
 	if cached := l.hosts[h].table; cached != nil {
 		return cached
@@ -185,7 +188,9 @@ func (l *listener) tlsVirtualHosts(connected *lb.Host) []byte {
 	return l.virtualHostsFor(l.hostsInTable(connected), serves, misdirectOthers)
 }
 
-// virtualHostsFor returns virtual hosts that serve some of the hosts, and answer the rest with status 421.
+// virtualHostsFor returns the virtual hosts of a route table for TLS connections. It routes the hosts for which
+// serves is true, and answers the rest with status 421, which tells a client to use another connection. With
+// misdirectOthers, names that are not in hosts get status 421 too.
 func (l *listener) virtualHostsFor(hosts []*lb.Host, serves func(*lb.Host) bool, misdirectOthers bool) (all []byte) {
 	misdirected := respond(http.StatusMisdirectedRequest)
 	answer := func(h *lb.Host) []byte {
@@ -234,7 +239,9 @@ func sharesConnections(a, b *lb.Host) bool {
 	return a.Listener.Hostname == b.Listener.Hostname
 }
 
-// hostsInTable returns the hosts that the table for connections to a host must tell apart.
+// hostsInTable returns the hosts that need an entry in the route table for TLS connections to connected. Those
+// are the hosts that such a connection may serve, and those that must get status 421, for example because
+// connected is a wildcard that would otherwise take their requests.
 func (l *listener) hostsInTable(connected *lb.Host) (hosts []*lb.Host) {
 	if isAloneInTable(connected) {
 		return []*lb.Host{connected}

@@ -17,7 +17,9 @@ func templateFormat(template lb.Template) string {
 	return format.String()
 }
 
-// partFormat has no format for query parameters, because Envoy would decode line breaks in them.
+// partFormat returns the Envoy format string for one part of a template, such as a header's value: a variable
+// of the request, or escaped literal text. It has no format for a single query parameter, because Envoy would
+// decode line breaks in it.
 func partFormat(part lb.TemplatePart) string {
 	switch part.Variable {
 	case lb.VariableScheme:

@@ -73,7 +73,8 @@ func readEventLoops(pid int) map[string]thread {
 	return threads
 }
 
-// readMainCPUTime returns the time that the main thread has spent in user and kernel mode.
+// readMainCPUTime returns the time that Envoy's main thread has spent in user and kernel mode, by which
+// watchThreads detects an endless loop. It returns false if the process has ended.
 func readMainCPUTime(pid int) (time.Duration, bool) {
 	const (
 		utime, stime = 11, 12 // These count the fields after the name.

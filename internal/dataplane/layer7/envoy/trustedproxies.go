@@ -62,7 +62,10 @@ const (
 	listenerKey = "fairlead-listener"
 )
 
-// encodeBehindProxies encodes a Listener message after applying the listener's trusted proxies to it.
+// encodeBehindProxies encodes a Listener message, and first adapts it if a CDN or load balancer (a trusted
+// proxy) is in front of it. Without TLS, such peers get a filter chain of their own that believes
+// X-Forwarded-Proto. If they send the PROXY protocol, the listener reads it, and closes the connections of all
+// other peers.
 func (l *listener) encodeBehindProxies(message *listenerv3.Listener) []byte {
 	trusted := l.source.TrustedProxies
 	if trusted == nil {
@@ -125,7 +128,9 @@ func cidrRanges(prefixes []netip.Prefix) (ranges []*corev3.CidrRange) {
 	return ranges
 }
 
-// detectClient makes a connection manager take the client's address from the requests of trusted proxies.
+// detectClient makes a connection manager take the client's address from X-Forwarded-For or a custom header,
+// but only in requests from a trusted proxy, such as a CDN. Source ranges, client limits and logs would
+// otherwise see the CDN's address. It does nothing if trusted is nil.
 func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) {
 	if trusted == nil {
 		return
@@ -159,7 +164,9 @@ func detectClient(hcm *hcmv3.HttpConnectionManager, trusted *lb.TrustedProxies) 
 	}
 }
 
-// keepScheme makes a connection manager believe X-Forwarded-Proto. Other filters are unchanged.
+// keepScheme makes a connection manager keep the X-Forwarded-Proto of a trusted proxy that has ended TLS, such
+// as a CDN, so that its requests count as HTTPS. The value is saved before forged headers are removed, and
+// restored afterward. Other filters are unchanged.
 func keepScheme(filter *listenerv3.Filter) {
 	hcm := &hcmv3.HttpConnectionManager{}
 	if filter.GetTypedConfig().UnmarshalTo(hcm) != nil {
@@ -186,8 +193,9 @@ func headerRemoval(name string) *mutationrulesv3.HeaderMutation {
 	return &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: name}}
 }
 
-// sendAddresses makes an ext_authz filter tell the proxy the client and the listener. The filter's own
-// attributes ignore X-Forwarded-For, and have the destination of a PROXY header. Other filters are unchanged.
+// sendAddresses makes an ext_authz filter behind a trusted proxy, such as a CDN, send the addresses of the real
+// client and of the listener with each call, for withSentAddresses. The filter's own attributes ignore
+// X-Forwarded-For, and have the destination of a PROXY header. Other filters are unchanged.
 func sendAddresses(filter *hcmv3.HttpFilter) {
 	config := &extauthzv3.ExtAuthz{}
 	if filter.GetTypedConfig().UnmarshalTo(config) != nil {
@@ -223,8 +231,9 @@ func useClaimedScheme(formats map[lb.HeaderValue]string, l *layer7.Listener) {
 		l.PortFor("https"), l.PortFor("http"))
 }
 
-// stepsOf returns the steps of a host. If the listener believesScheme, each redirect to HTTPS follows a copy
-// of its rule that serves the requests which already used HTTPS.
+// stepsOf returns the rules and guards of a host in their order of evaluation. A trusted proxy, such as a CDN,
+// can end TLS and forward to a port without TLS, where a redirect to HTTPS would loop. On such a listener, each
+// redirect to HTTPS therefore follows a copy of its rule that serves the requests which already used HTTPS.
 func stepsOf(l *layer7.Listener, h *lb.Host) (steps []lb.Step) {
 	if !believesScheme(l) {
 		return h.Steps(lb.EscapedPaths)

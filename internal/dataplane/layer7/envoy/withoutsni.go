@@ -20,7 +20,10 @@ func servesClientsWithoutSNI(l *layer7.Listener, h *lb.Host) bool {
 	return l.TLS && h.SharesConnections && h.Tenant == l.ID.Tenant
 }
 
-// chainWithoutSNI returns the filter chain for the clients without SNI, or nil if none is needed.
+// chainWithoutSNI returns the filter chain for TLS clients that send no server name (SNI), such as health
+// checks. It presents the default certificate if a Route asks for that, or else a self-signed one, and routes
+// to the hosts of the listener's own tenant. It returns nil if no host serves such clients, the default host
+// already has a chain for them, or the certificate is unusable.
 func (l *listener) chainWithoutSNI(chains hostChains) *filterChain {
 	hosts := l.source.Hosts
 	first := slices.IndexFunc(hosts, func(h *lb.Host) bool { return servesClientsWithoutSNI(l.source, h) })

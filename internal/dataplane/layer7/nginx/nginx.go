@@ -253,7 +253,8 @@ func (s *Server) isolate(ctx context.Context, c *layer7.Config, hosts []hostVers
 	return nil
 }
 
-// testOnly has nginx check c with only the given hosts.
+// testOnly has nginx check c with only the given hosts, so that isolate can find by bisection the hosts that
+// make a configuration invalid. It does not affect the running nginx.
 func (s *Server) testOnly(ctx context.Context, c *layer7.Config, candidates []hostVersion) error {
 	wanted := map[hostVersion]bool{}
 	for _, v := range candidates {

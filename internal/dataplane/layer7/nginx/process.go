@@ -91,7 +91,8 @@ func (s *Server) reload(ctx context.Context, previous *file) error {
 	})
 }
 
-// answers reports whether a worker responds on the socket.
+// answers reports whether an nginx worker responds on a unix socket. Each configuration has a socket of its
+// own, so an answer shows that nginx has loaded it, which nginx does not report otherwise.
 func answers(ctx context.Context, socket string) bool {
 	c, err := net.Dial("unix", socket)
 	if err != nil {

@@ -117,7 +117,9 @@ func (f *Family) Sample() nft.Rule {
 	return nft.Join(nft.TCPFlagsAre(nft.SYN|nft.ACK|nft.FIN|nft.RST, nft.SYN), hasOptions, nft.Jump(f.chain("limit")))
 }
 
-// Chains returns the chains that Sample needs.
+// Chains returns the chains to which the rule from Sample jumps. They record a limited number of SYNs per
+// second, whose handshakes Sampler.Read later judges. Each port has a reserved rate, so that a flood on other
+// ports cannot take all samples.
 func (f *Family) Chains() []nft.Chain {
 	target := f.ip.Destination()
 	if f.isDirect() {

@@ -280,7 +280,9 @@ func (p *plan) addBackend(route *v1alpha1.Route, b v1alpha1.RouteBackend) {
 	}))
 }
 
-// addresses returns the sorted addresses of a backend. If there are too many, key chooses the subset.
+// addresses returns the sorted target addresses for the EndpointSlice of a Route's backend. If there are too
+// many, key chooses a subset. A node port backend gets only a few Nodes, so that a change of one Node does
+// not rewrite the EndpointSlices of all backends.
 func (p *plan) addresses(b v1alpha1.RouteBackend, key string) []netip.Addr {
 	limit := maxEndpoints
 	if b.NodePort {

@@ -87,8 +87,10 @@ func (k *Backend) addressRequest(req *backend.Request) ipam.Request {
 	return n
 }
 
-// allocate prepares the address for a provider object that does not exist. It returns a Problem if
-// the object must not be created yet. The allocator enqueues the LoadBalancer when that changes.
+// allocate allocates an address from the class's AddressPools for a provider object that is about to be
+// created, which receives it in spec.address. If the provider chooses the address itself, allocate releases
+// any earlier one instead. It returns a Problem if the object must not be created yet. The allocator enqueues
+// the LoadBalancer when that changes.
 func (k *Backend) allocate(ctx context.Context, req *backend.Request) (*diagnostic.Problem, error) {
 	if !translate.ProviderUsesPools(req.LoadBalancer, req.Class) {
 		return nil, k.Allocator.ReleaseExternal(ctx, req.Ref())

@@ -129,7 +129,9 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 	return k.keepAddress(ctx, req, o, out)
 }
 
-// observe returns the state of the current provider object without modifying it.
+// observe returns the state of the current provider object without modifying it. ensure falls back to it if
+// the LoadBalancer is rejected or paused, its class is missing, or a switch to another object is blocked. The
+// status then still shows the external load balancer, which keeps running.
 func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, paused string) (State, error) {
 	out := State{}
 	if has {
@@ -226,8 +228,9 @@ func (k *Backend) read(ctx context.Context, from client.Reader, kind schema.Grou
 	return o, nil
 }
 
-// recordReference stores the provider object reference in an annotation on l. An empty reference
-// removes the annotation.
+// recordReference stores the provider object reference in an annotation on l. An empty reference removes the
+// annotation. The reference is stored before the object is created or adopted, so that the manager can still
+// find and delete the object after a crash or a change of the spec.
 func (k *Backend) recordReference(ctx context.Context, l *clusterv1.LoadBalancer, ref string) error {
 	old := l.DeepCopy()
 	delete(l.Annotations, v1alpha1.AnnotationImplementedBy)

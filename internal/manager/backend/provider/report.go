@@ -50,7 +50,9 @@ func (k *Backend) ReadTargets(ctx context.Context, l *clusterv1.LoadBalancer, cl
 	return out, "", nil
 }
 
-// Generation returns the generation of g that the provider has observed, or 0 if there is none.
+// Generation returns the generation of g that the provider has observed, or 0 if there is none. The
+// provider's status of a target is ignored until this reaches the generation in which the target last
+// changed, so that an old status cannot end a drain.
 func (m *TargetReport) Generation(g *v1alpha1.TargetGroup) int64 {
 	if m.Status.Observed == nil {
 		return 0

@@ -170,8 +170,10 @@ func reasonOf(providerReason string) string {
 	return clusterv1.ReasonProviderNotReady
 }
 
-// checkObserved returns a message if the provider has not observed the current generation of o
-// within observeTimeout. Before the timeout, it returns the remaining time.
+// checkObserved returns a message if the provider has not observed the current generation of o within
+// observeTimeout. Before the timeout, it returns the remaining time. The message appears in the
+// LoadBalancer's status. Without it, a provider that has stopped running would leave an old Ready condition
+// that looks healthy.
 func (k *Backend) checkObserved(ref reference, o *unstructured.Unstructured, ready metav1.Condition) (text string, requeueAfter time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -41,8 +41,9 @@ const (
 	hostServing
 )
 
-// nextHostState returns the state of proxy p's host, given its previous state. A serving host stays in
-// that state while its later reports lag behind.
+// nextHostState returns the state of proxy p's host, given its previous state. A serving host stays in that
+// state while its later reports lag behind. When the state changes, syncHosts enqueues the LoadBalancers that
+// are served on the proxy hosts' own IP addresses, so that their status can list the host.
 func nextHostState(previous hostState, p *proxystate.Proxy) hostState {
 	switch {
 	case !p.Live:
@@ -59,8 +60,10 @@ func (h host) equal(o host) bool {
 	return h.pool == o.pool && h.state == o.state && h.outOfService == o.outOfService && slices.Equal(h.addresses, o.addresses)
 }
 
-// syncHosts passes the proxies' host addresses to the allocator. If a proxy joined, left, became
-// unreachable or started serving, it enqueues the LoadBalancers that use host ports in its pool.
+// syncHosts supports LoadBalancers that use host ports: ports on the proxy hosts' own IP addresses, instead
+// of a dedicated address. It passes those addresses to the allocator. If a proxy joined, left, became
+// unreachable or started serving, it enqueues such LoadBalancers in its pool, because their status lists the
+// hosts.
 func (b *Backend) syncHosts() {
 	b.hosts.mu.Lock()
 	defer b.hosts.mu.Unlock()
@@ -149,9 +152,10 @@ type hostCoverage struct {
 	minPorts int
 }
 
-// newHostCoverage determines which proxy hosts may be listed in the status of l. A host qualifies
-// if it serves every port that any other host serves. If no host qualifies, every host that serves
-// at least one port may be listed.
+// newHostCoverage applies to a LoadBalancer l that is served on the proxy hosts' own IP addresses. It
+// determines which hosts may be listed in the status of l, so that clients are not sent to a host whose proxy
+// has rejected a port. A host qualifies if it serves every port that any other host serves. If no host
+// qualifies, every host that serves at least one port may be listed.
 func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need proxystate.Vector, proxies []*proxystate.Proxy) *hostCoverage {
 	var ports []ipam.Port
 	for _, e := range held {
@@ -208,9 +212,10 @@ func (w *hostCoverage) known(proxy string) bool {
 // isPublishable reports whether clients may be sent to the proxy's host.
 func (w *hostCoverage) isPublishable(proxy string) bool { return len(w.ports[proxy]) >= w.minPorts }
 
-// keepProgrammed refreshes the host addresses and proxy problems in f for a LoadBalancer that the
-// proxies already serve. It returns false if no proxy host is left in an IP family that the
-// LoadBalancer needs.
+// keepProgrammed handles a LoadBalancer that is already Programmed, and must stay so while proxies restart or
+// lag. It refreshes the proxies' problems in f and, for a LoadBalancer that is served on the proxy hosts' own
+// IP addresses, the list of those addresses. It returns false if no proxy host is left in an IP family that
+// the LoadBalancer needs. The caller then evaluates Programmed again.
 func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	need := proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(l), proxystate.Addresses: f.allocation.Version}

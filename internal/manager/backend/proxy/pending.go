@@ -82,8 +82,9 @@ func (p *pending) markReported(r ipam.Ref, now time.Time) {
 	}
 }
 
-// statusDelay returns how long to wait before writing WaitingForProxies to the LoadBalancer's
-// status, and whether that reason was written before.
+// statusDelay returns how long to wait before writing WaitingForProxies to the LoadBalancer's status, and
+// whether that reason was written before. Proxies usually apply a change within the delay, which saves the
+// status write.
 func (p *pending) statusDelay(r ipam.Ref, now time.Time) (delay time.Duration, reported bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,9 +126,10 @@ func (p *pending) changed(pool string, proxies []*proxystate.Proxy) []ipam.Ref {
 	return out
 }
 
-// isAlreadyProgrammed reports whether the current generation is Programmed and the status lists the
-// addresses that clients use. The status may omit an IP family that the LoadBalancer does not require,
-// if that family uses the proxy hosts' own addresses or has no public address.
+// isAlreadyProgrammed reports whether the current generation is Programmed and the status lists the addresses
+// that clients use. The status may omit an IP family that the LoadBalancer does not require, if that family
+// uses the proxy hosts' own addresses or has no public address. Such a LoadBalancer does not wait for the
+// proxies again, so a proxy's restart does not make it unready.
 func (f *evaluation) isAlreadyProgrammed() bool {
 	l, g := f.LoadBalancer, f.allocation
 	published := func(e ipam.Entry) bool {

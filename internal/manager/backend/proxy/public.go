@@ -119,7 +119,9 @@ func (f *evaluation) whyNotPublic(e ipam.Entry) *diagnostic.Problem {
 	return diagnostic.Problemf(clusterv1.ReasonPending, "waiting for the external load balancer to get an address")
 }
 
-// externalPortsOf returns the state of the LoadBalancer's ports on the external load balancer of e.
+// externalPortsOf returns the state of the LoadBalancer's ports on the external load balancer of e. That is a
+// load balancer in front of the proxies, such as a cloud's. A port for which the Address records neither a
+// node port nor a failure is reported as pending.
 func (f *evaluation) externalPortsOf(e ipam.Entry) (out []v1alpha1.ExternalPort) {
 	holder, _ := e.Holder(f.Ref())
 	for _, port := range holder.Ports {
@@ -185,9 +187,10 @@ func (f *evaluation) requirePublic(s *backend.Status) {
 	s.AddressProblem = cmp.Or(s.AddressProblem, missing)
 }
 
-// withPublicHosts handles host ports from an AddressPool with NAT. It returns copies of the proxies in
-// which each host address is replaced by its public address, or omitted if it has no mapping. For other
-// LoadBalancers, it returns the proxies unchanged.
+// withPublicHosts handles a LoadBalancer that is served on the proxy hosts' own IP addresses, from an
+// AddressPool with NAT. Its status must list the addresses that clients can reach. withPublicHosts therefore
+// returns copies of the proxies in which each host address is replaced by its public address, or omitted if
+// it has no mapping. For other LoadBalancers, it returns the proxies unchanged.
 func (f *evaluation) withPublicHosts(proxies []*proxystate.Proxy) []*proxystate.Proxy {
 	byFamily := map[ipam.Family]ipam.NAT{}
 	for _, e := range f.allocation.Entries {

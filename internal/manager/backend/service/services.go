@@ -117,7 +117,9 @@ func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState,
 	return out, nil
 }
 
-// firstUnassigned returns the first requested address that was not assigned, or "".
+// firstUnassigned returns the first requested address that was not assigned, or "". The hub's own load
+// balancer controller chooses the addresses of a backing Service, so ensure can only report the difference in
+// the Degraded condition.
 func firstUnassigned(desired []string, given []clusterv1.LoadBalancerAddress) string {
 	have := map[string]bool{}
 	for _, a := range given {

@@ -131,8 +131,9 @@ func (e *targetObserver) observeServing(g *v1alpha1.TargetGroup, t *v1alpha1.Tar
 	return s
 }
 
-// find returns the name of the first matching EndpointSlice that lists t, and of the first in which
-// t is ready. Either may be empty.
+// find returns the name of the first matching EndpointSlice that lists t, and of the first in which t is
+// ready. Either may be empty. This backend has no health checks or connection counts, so the result decides
+// whether a target is healthy, and when its drain starts.
 func (e *targetObserver) find(t *v1alpha1.Target, match func(*discoveryv1.EndpointSlice) bool) (listed, ready string) {
 	var addrs []netip.Addr
 	for _, a := range t.Addresses {

@@ -235,7 +235,9 @@ func (r *Reconciler) pendingProxies(ctx context.Context, a allocator.Address) ([
 	return PendingProxies(ctx, r.Client, r.Tracker, a)
 }
 
-// PendingProxies returns the proxies that have not confirmed the release of an Address.
+// PendingProxies returns the proxies that have not confirmed the release of an Address. Until they do, they
+// may still serve the address, so it must not be allocated again. A proxy confirms in its ProxyReport for
+// each holder's namespace, unless that namespace is gone or being deleted.
 func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracker, a allocator.Address) ([]proxystate.Waiting, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := c.Get(ctx, types.NamespacedName{Name: a.Object.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {

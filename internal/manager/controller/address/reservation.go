@@ -72,7 +72,8 @@ func (r *Reconciler) reserve(ctx context.Context, a *v1alpha1.Address) error {
 	return nil
 }
 
-// isUsedByHub reports whether a holder of an Address is in a namespace without a Tenant.
+// isUsedByHub reports whether a holder of an Address is in a namespace without a Tenant. If so, the address
+// served the hub itself, and reserve keeps Tenants from getting it for a while after its release.
 func (r *Reconciler) isUsedByHub(ctx context.Context, a *v1alpha1.Address) (bool, error) {
 	for _, h := range a.Spec.Holders {
 		if h.Namespace == v1alpha1.SystemNamespace {

@@ -94,7 +94,8 @@ func (r *Reconciler) isInUse(ctx context.Context, class string) (bool, error) {
 	return kube.HasLoadBalancerOrRoute(ctx, r.Client, client.MatchingFields{byClass: class})
 }
 
-// users returns the sorted names of the LoadBalancers and Routes that use a class.
+// users returns the sorted names of the LoadBalancers and Routes that use a class. They block the deletion of
+// the class, because they would stop serving without it.
 func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

@@ -53,8 +53,9 @@ func delegationsOf(ctx context.Context, cache client.Reader, claims []claim) (te
 	return overlap.Delegations(ctx, cache, hosts.UnsortedList())
 }
 
-// isForeign reports whether the record for a claim would answer for a hostname of another Tenant.
-// tenant is nil if the claim's namespace has none.
+// isForeign reports whether the DNS record for a claim, which is an object's request to publish a name, would
+// answer for a hostname of another Tenant. Such a name is not published, because it would take that Tenant's
+// traffic. tenant is nil if the claim's namespace has none.
 func isForeign(c claim, tenant *v1alpha1.Tenant, delegations tenancy.Delegations) bool {
 	namespace := c.Source.Namespace
 	if namespace == v1alpha1.SystemNamespace || delegations.Owner(c.Host) == namespace {
@@ -85,7 +86,8 @@ func (c *checker) hasForeignName(ctx context.Context, l *clusterv1.LoadBalancer)
 	return isForeign(claims[i], tenant, delegations)
 }
 
-// affectedByTenant returns the LoadBalancers and Routes for which t can change the result of isForeign.
+// affectedByTenant returns the LoadBalancers and Routes whose DNS names may become allowed or forbidden when
+// the hostnames delegated to t change (see isForeign). The caller reconciles their DNSRecords.
 func affectedByTenant(ctx context.Context, m *setup.Manager, t *v1alpha1.Tenant) []client.Object {
 	balancers, balancersErr := overlap.LoadBalancers(ctx, m.Client, t)
 	routes, routesErr := overlap.Routes(ctx, m.Client, t)

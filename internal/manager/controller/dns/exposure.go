@@ -19,7 +19,9 @@ const (
 	exposurePublic
 )
 
-// exposure classifies the addresses of a claim. A target that is a hostname counts as public.
+// exposure says how widely the addresses behind a requested DNS name are reachable. If a cluster's Ingresses
+// have the same host in an internal and a public class, preferExternal publishes the widest. A target that is
+// a hostname counts as public.
 func (c claim) exposure() exposure {
 	isPublic := func(target string) bool {
 		ip, err := netip.ParseAddr(target)
@@ -34,7 +36,9 @@ func (c claim) exposure() exposure {
 	return exposurePrivate
 }
 
-// markInternal marks the claims of the Routes that use their Tenant's spec.internalClass.
+// markInternal marks the claims of the Routes that use their Tenant's spec.internalClass. A claim is an
+// object's request to publish a DNS name. If a cluster's Ingresses claim a name in both the internal and
+// another class, preferExternal then publishes the addresses of the other class.
 func (p *planner) markInternal(ctx context.Context, claims []claim) error {
 	for i, c := range claims {
 		route, ok := c.object.(*v1alpha1.Route)

@@ -95,7 +95,8 @@ func addresses(l *clusterv1.LoadBalancer) (out []string) {
 	return out
 }
 
-// targets returns the IP addresses among addresses or, if there are none, the first hostname.
+// targets returns the IP addresses among addresses or, if there are none, the first hostname. They are the
+// values of a DNS record, and unrelated to the targets of a load balancer.
 func targets(addresses []string) (ips []string) {
 	var hostname string
 	for _, s := range addresses {

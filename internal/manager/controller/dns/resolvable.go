@@ -118,8 +118,9 @@ func (c *checker) check(ctx context.Context, l *clusterv1.LoadBalancer, zone *v1
 	return clusterv1.ReasonResolvesElsewhere, fmt.Sprintf("The name %s resolves to none of the load balancer's addresses. %s", host, fix)
 }
 
-// publication describes the state of the record for l's endpoint, and reports whether Fairlead has
-// yet to create it.
+// publication describes the state of the record for l's endpoint, and reports whether Fairlead has yet to
+// create it. The message becomes the advice in the DNSResolvable condition. The check does not query a name
+// that is still pending, because resolvers would cache that it does not exist.
 func publication(l *clusterv1.LoadBalancer, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord) (message string, pending bool) {
 	host := endpointName(l)
 	switch {

@@ -190,8 +190,9 @@ func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims
 	return owners, nil
 }
 
-// read collects the state of one hostname. It checks who owns the name only if the Route's namespace does not
-// already have its DNSRecord.
+// read collects what decides whether one hostname of a Route is published in DNS, so that the DNSFailed
+// condition can give the cause. It checks who owns the name only if the Route's namespace does not already
+// have its DNSRecord.
 func (r *routeReporter) read(ctx context.Context, c claim, zone *v1alpha1.DNSZone, owners nameOwners) (routeName, error) {
 	name := routeName{claim: c, zone: zone}
 	record := &v1alpha1.DNSRecord{}

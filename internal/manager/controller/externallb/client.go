@@ -47,8 +47,9 @@ func recordedProxyProtocol(service *corev1.Service) *v1alpha1.ExternalProxyProto
 	return recorded
 }
 
-// setProxyProtocol annotates a Service that is to use the PROXY protocol. It does nothing if p is nil.
-// For an existing Service, p is the result of keptProxyProtocol.
+// setProxyProtocol adds the annotations that make an external load balancer, such as a cloud's, send the
+// PROXY protocol to the proxies. It also records the settings on the Service, which keeps them when the pool
+// changes. It does nothing if p is nil. For an existing Service, p is the result of keptProxyProtocol.
 func setProxyProtocol(service *corev1.Service, p *v1alpha1.ExternalProxyProtocol) {
 	if p == nil {
 		return
@@ -135,8 +136,10 @@ func whySourceIsHidden(settings *v1alpha1.ExternalLoadBalancer, service *corev1.
 	return clientUndeclared
 }
 
-// whyHeaderIsForgeable returns "" if only the load balancer can send a PROXY header. The traffic policy does
-// not matter, because a masqueraded connection comes from a Node, which is not trusted.
+// whyHeaderIsForgeable returns why proxies cannot trust the client address in the PROXY header of an external
+// load balancer, or "" if only that load balancer can send the header. Without a trusted address, restricted
+// Routes fail closed. The traffic policy does not matter, because a masqueraded connection comes from a Node,
+// which is not trusted.
 func whyHeaderIsForgeable(header *v1alpha1.ExternalProxyProtocol, service *corev1.Service, networks []untrustedNetwork) string {
 	for key, value := range header.Annotations {
 		if service.Annotations[key] != value {

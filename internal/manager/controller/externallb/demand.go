@@ -41,8 +41,10 @@ type demand struct {
 	mayRemovePorts bool
 }
 
-// demandOf combines the Addresses of one internal IP address. A pool that allocates single ports has one
-// Address for each port, and other pools have one for the whole IP address.
+// demandOf returns which ports the external load balancer in front of one internal IP address must forward,
+// and whether unused ports can safely be removed from its Service. It combines all Addresses of that IP
+// address. A pool that allocates single ports has one Address for each port, and other pools have one for the
+// whole IP address.
 func (r *Reconciler) demandOf(address netip.Addr, pool *v1alpha1.AddressPool, addresses []allocator.Address) *demand {
 	d := &demand{
 		address:        address,
@@ -102,9 +104,11 @@ func heldPorts(a *v1alpha1.Address) map[ipam.Port]string {
 	return ports
 }
 
-// currentRecord returns the record in a Service's annotation, corrected for edits by others. If the annotation
-// is lost, the ports that the Addresses list with a node port count as accepted. Accepted ports that the
-// Service no longer has are dropped, and so is a trial with such a port. service may be nil.
+// currentRecord returns which of a Service's ports the external load balancer has accepted, and which are on
+// trial: added, but not yet accepted or refused. It reads the record in the Service's annotation, and
+// corrects it for edits by others. If the annotation is lost, the ports that the Addresses list with a node
+// port count as accepted. Accepted ports that the Service no longer has are dropped, and so is a trial with
+// such a port. service may be nil.
 func (d *demand) currentRecord(service *corev1.Service) serviceRecord {
 	record := recordOf(service)
 	if record.Pool == "" {

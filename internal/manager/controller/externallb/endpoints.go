@@ -193,7 +193,8 @@ func (r *endpointsReconciler) deregistrationTime(ctx context.Context, addressPoo
 }
 
 // refreshMembers updates r.members from the current proxies, keeping the state and timers of known ones. It
-// returns the members of each proxy pool, sorted by name.
+// returns the members of each proxy pool, sorted by name. A member is a proxy with its state in the external
+// load balancers in front of its pool, such as joining or leaving.
 func (r *endpointsReconciler) refreshMembers() map[string][]*member {
 	previous := r.members
 	r.members = map[string]*member{}
@@ -299,7 +300,8 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 }
 
 // removeOutdone marks the endpoints of the proxies that serve the Service's address worse than their peers as
-// not ready. current is the EndpointSlice in the hub.
+// not ready. current is the EndpointSlice in the hub. The external load balancer then sends that address's
+// traffic to the peers, while the proxy stays in the load balancers of other addresses.
 func (r *endpointsReconciler) removeOutdone(want, current *discoveryv1.EndpointSlice, address netip.Addr, members []*member) {
 	ready := readyMembers(members)
 	for i, endpoint := range want.Endpoints {
@@ -340,8 +342,8 @@ func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedServ
 	return r.client.Update(ctx, next, client.FieldOwner(kube.FieldManager))
 }
 
-// annotate records the state of a member in an annotation of its Proxy, from which the next leader restores
-// it.
+// annotate records in an annotation of a Proxy whether external load balancers send it traffic, or whether it
+// is joining or leaving them. The next leader restores the state from there.
 func (r *endpointsReconciler) annotate(ctx context.Context, m *member) error {
 	if m.state == m.ExternalTraffic {
 		return nil

@@ -38,8 +38,9 @@ const (
 	rankServing
 )
 
-// rank returns how suitable a proxy is for traffic. A draining or unconfirmed proxy ranks lower if it is not a
-// ready endpoint, so that it can keep its traffic but does not easily get new traffic.
+// rank returns how suitable a proxy is for the traffic of external load balancers. The proxies with the best
+// rank in a pool become the ready endpoints of their Services. A draining or unconfirmed proxy ranks lower if
+// it is not a ready endpoint, so that it can keep its traffic but does not easily get new traffic.
 func (m *member) rank() memberRank {
 	v := m.Verdict()
 	isFailing := v.Fitness == v1alpha1.ProxyFailing
@@ -78,8 +79,9 @@ func (m *member) enter(state v1alpha1.ExternalTraffic) {
 	}
 }
 
-// expire completes the state Joining or Leaving once the EndpointSlices have shown it for delay, the time that
-// the load balancers need to notice a change.
+// expire completes a proxy's state Joining or Leaving once the EndpointSlices have shown it for delay, the
+// time that external load balancers need to notice a change. The proxy then counts as receiving their
+// traffic, so that a draining peer may leave, or as no longer receiving any.
 func (m *member) expire(now time.Time, delay time.Duration) {
 	if m.published.IsZero() {
 		return
@@ -109,9 +111,9 @@ const (
 	memberNeeded
 )
 
-// addDemands records in demands which members must receive the traffic of one IP family: those with the best
-// rank, and a working proxy that is draining while no better one receives traffic yet. It never lowers a
-// demand, so calls for both families combine.
+// addDemands records in demands which proxies (members) external load balancers must send the traffic of one
+// IP family to: those with the best rank, and a working proxy that is draining while no better one receives
+// traffic yet. It never lowers a demand, so calls for both families combine.
 func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) {
 	var candidates, usable []*member
 	for _, m := range members {
@@ -145,8 +147,9 @@ func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) 
 	}
 }
 
-// follow starts the transition that a demand calls for. An unneeded proxy leaves the load balancers, and a
-// needed one joins them. A draining proxy that has no replacement becomes Required.
+// follow moves a proxy into or out of the external load balancers in front of its pool. An unneeded proxy
+// starts to leave them, and a needed one starts to join. A draining proxy that has no replacement becomes
+// Required, and keeps its traffic.
 func (m *member) follow(demand memberDemand) {
 	switch {
 	case demand == memberUnneeded:

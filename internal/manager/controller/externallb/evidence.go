@@ -86,7 +86,8 @@ func (e *evidence) confirmsChanges() bool {
 		slices.Contains(e.service.Finalizers, "service.k8s.aws/resources")
 }
 
-// portStatus reports whether the Service's status lists a port, and returns its error.
+// portStatus reports whether the Service's status lists a port, and returns its error. Some external load
+// balancers report there whether they have accepted the port.
 func (e *evidence) portStatus(p ipam.Port) (listed bool, failure string) {
 	for _, in := range e.service.Status.LoadBalancer.Ingress {
 		for _, status := range in.Ports {
@@ -121,9 +122,10 @@ func (e *evidence) brokeByMixing(record serviceRecord) bool {
 	return len(before) > 0 && !kept && mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
 }
 
-// outcome decides whether the load balancer has accepted the ports on trial, or returns why it refused them.
-// Both results are zero while that is still unknown. elapsed is the age of the trial, and isRetry is true if
-// the load balancer has refused the port before.
+// outcome judges a trial, in which new ports were added to the Service of an external load balancer. It
+// decides whether the load balancer has accepted the ports, or returns why it refused them. Both results are
+// zero while that is still unknown. elapsed is the age of the trial, and isRetry is true if the load balancer
+// has refused the port before.
 //
 // The Service's status takes precedence over its events. If neither decides, a load balancer with an address
 // counts as accepting the ports: after confirmationTimeout, or after settleTime if it never confirms changes.
@@ -152,7 +154,9 @@ func (e *evidence) outcome(record serviceRecord, elapsed time.Duration, isRetry 
 	return accepted && hasAddress, failure
 }
 
-// portFailure returns the error that the load balancer reports about the ports on trial, or "".
+// portFailure returns the error that an external load balancer reports about the ports on trial, or "". Those
+// ports were just added to its Service. After an error they are removed again, because a cloud that refuses
+// one port stops updating the whole Service.
 func (e *evidence) portFailure(record serviceRecord) string {
 	for _, p := range record.Trial.Ports {
 		if _, failure := e.portStatus(p); failure != "" {
@@ -175,7 +179,9 @@ func (e *evidence) listsPorts(ports []ipam.Port) bool {
 	return true
 }
 
-// outcomeFromEvents is the part of outcome for a trial that the Service's status does not decide.
+// outcomeFromEvents decides from a Service's events whether its external load balancer has accepted the ports
+// on trial, which were just added, or returns why it refused them. Both results are zero while that is still
+// unknown. outcome calls it if the Service's status does not decide.
 func (e *evidence) outcomeFromEvents(record serviceRecord, elapsed time.Duration, isRetry bool) (accepted bool, failure string) {
 	t := record.Trial
 	timedOut := elapsed >= confirmationTimeout

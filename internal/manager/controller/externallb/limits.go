@@ -37,9 +37,10 @@ func (c hourlyCounter) count(namespace string, now time.Time) int {
 	return len(c[namespace])
 }
 
-// admit applies maxPorts and the hourly limits on trials to the new ports of a namespace. It returns the ports
-// that may go on trial, and adds the others to p.withheld. accepted is the number of ports that the namespace
-// already has in the Service.
+// admit keeps one namespace from using up the hub's node ports, or from changing an external load balancer
+// too often. It applies maxPorts and the hourly limits on trials, which are attempts to add ports to the
+// Service. It returns the new ports that may go on trial, and adds the others to p.withheld. accepted is the
+// number of ports that the namespace already has in the Service.
 func (p *portPlanner) admit(namespace string, ports []ipam.Port, accepted int, now time.Time) (admitted []ipam.Port) {
 	trials := p.trials.count(namespace, now) - accepted
 	for _, port := range ipam.SortPorts(ports) {
@@ -71,7 +72,9 @@ func (r *Reconciler) countDeletion(a *v1alpha1.Address, service *corev1.Service)
 	r.shortLived.add(a.Spec.Holders[0].Namespace, r.Now())
 }
 
-// checkCreation returns a problem if all namespaces that want a new Service have reached maxShortLived.
+// checkCreation returns a problem if all namespaces that want a new Service have reached maxShortLived. That
+// limits how many external load balancers a tenant can create and soon delete, because clouds charge a whole
+// hour for each.
 func (r *Reconciler) checkCreation(d *demand) (problem diagnostic.Problem) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

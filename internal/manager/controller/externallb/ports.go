@@ -54,9 +54,9 @@ func newPortPlanner(d *demand, now time.Time) *portPlanner {
 	return p
 }
 
-// refuse records why ports were refused, and when to retry each in a trial of its own. A port that failed
-// alone waits with exponential backoff. Ports that failed together are due at once, because it is not yet
-// known which of them caused the failure.
+// refuse records why ports could not be added to the Service of an external load balancer, and when to try
+// each again on its own. A port that failed alone waits with exponential backoff. Ports that failed together
+// are due at once, because it is not yet known which of them caused the failure.
 func (p *portPlanner) refuse(ports []ipam.Port, why diagnostic.Problem, now time.Time) {
 	for _, port := range ports {
 		next := refusal{Problem: why, attempts: p.refused[port].attempts, retryAt: now}
@@ -75,9 +75,10 @@ func refusedByCloud(cause string) diagnostic.Problem {
 	}
 }
 
-// plan returns the Service's next record. It ends the current trial if that has an outcome, removes released
-// ports when that is safe, and starts the next trial. The result has a different Trial pointer if a trial
-// starts or ends.
+// plan chooses the ports for the Service of an external load balancer, and returns them as its next record. A
+// cloud that refuses one port stops updating the whole Service, so new ports are added on trial, and removed
+// again if they fail. plan ends the current trial if that has an outcome, removes released ports when that is
+// safe, and starts the next trial. The result has a different Trial pointer if a trial starts or ends.
 func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	maps.DeleteFunc(p.refused, func(port ipam.Port, _ refusal) bool { return d.wanted[port] == "" })
 
@@ -101,8 +102,10 @@ func (p *portPlanner) plan(d *demand, record serviceRecord, e *evidence, now tim
 	return next
 }
 
-// conclude ends the record's trial if the load balancer has accepted or refused its ports, or if one of them
-// is no longer held. Otherwise it returns the record unchanged.
+// conclude ends the record's trial, an attempt to add ports to an external load balancer, if the load
+// balancer has accepted or refused the ports, or if one of them is no longer held. Otherwise it returns the
+// record unchanged. Refused ports leave the Service until their retry, because they would block its other
+// updates.
 func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now time.Time) serviceRecord {
 	ports := record.Trial.Ports
 	elapsed := now.Sub(p.trialStart)
@@ -131,8 +134,9 @@ func (p *portPlanner) conclude(d *demand, record serviceRecord, e *evidence, now
 	return record
 }
 
-// nextTrial chooses the ports to add to the Service next, or returns nil if none is due. Namespaces take
-// turns. A trial has all new ports of one namespace or, if it has none, one port that was refused before.
+// nextTrial chooses the ports to add to the Service of an external load balancer next, or returns nil if none
+// is due. They stay on trial until the load balancer accepts or refuses them. Namespaces take turns. A trial
+// has all new ports of one namespace or, if it has none, one port that was refused before.
 //
 // A second protocol can break the load balancer for all of its users. Such a port is refused without a trial
 // if namespaces share the load balancer and the pool lacks mixedProtocols, or if that has already happened
@@ -185,7 +189,8 @@ func (p *portPlanner) nextTrial(d *demand, record serviceRecord, e *evidence, no
 	return &trial{Ports: ports, Initial: e.service == nil, After: e.version(), Public: publicAddresses(e.service)}
 }
 
-// problemOf returns why a port does not work, or a zero Problem.
+// problemOf returns why an external load balancer does not forward a port, or a zero Problem. The result
+// reaches the tenant through the Address's spec.external.ports and the LoadBalancer's status.
 func (p *portPlanner) problemOf(port ipam.Port, record serviceRecord, e *evidence) diagnostic.Problem {
 	accepted := slices.Contains(record.Accepted, port)
 	hasAddress := len(publicAddresses(e.service)) > 0
@@ -216,9 +221,9 @@ func waitingFor(state string) diagnostic.Problem {
 	}
 }
 
-// portStates returns the state of each held port, for the Addresses' spec.external.ports. It omits the node
-// port of a port on trial. No proxy therefore uses that port, and it can be removed without waiting for the
-// proxies.
+// portStates returns the state of each held port on an external load balancer, for the Addresses'
+// spec.external.ports. It omits the node port of a port on trial, which the load balancer has not accepted
+// yet. No proxy therefore uses that port, and it can be removed without waiting for the proxies.
 func (p *portPlanner) portStates(d *demand, e *evidence, blocked diagnostic.Problem) map[ipam.Port]v1alpha1.ExternalPort {
 	record := d.currentRecord(e.service)
 	existing := servicePorts(e.service)

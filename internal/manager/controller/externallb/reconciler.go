@@ -123,7 +123,8 @@ func (r *Reconciler) readService(ctx context.Context, address netip.Addr) (*core
 	return service, nil
 }
 
-// syncService updates the Service and the Addresses, and returns when to look again.
+// syncService makes the Service of an external load balancer forward the ports that d needs, and copies the
+// Service's public addresses and node ports to the Addresses. It returns when to look again.
 func (r *Reconciler) syncService(ctx context.Context, d *demand, service *corev1.Service) (time.Duration, error) {
 	planner := r.plannerOf(d)
 	blocked, err := r.checkOwner(ctx, d, service)
@@ -200,8 +201,9 @@ func (r *Reconciler) readEvidence(ctx context.Context, service *corev1.Service) 
 	return newEvidence(service, events.Items), nil
 }
 
-// writeService plans the Service's ports, creates or updates it, and stores the result in e.service. If the
-// API server rejects a write that starts a trial, it refuses those ports and repeats the write without them.
+// writeService plans the ports of an external load balancer's Service, creates or updates it, and stores the
+// result in e.service. If the API server rejects a write that adds ports (starts a trial), it marks those
+// ports as refused and repeats the write without them.
 func (r *Reconciler) writeService(ctx context.Context, d *demand, planner *portPlanner, e *evidence) error {
 	have := e.service
 	if have != nil && have.DeletionTimestamp != nil {
@@ -265,7 +267,8 @@ func rejectedByAPI(err error) diagnostic.Problem {
 	return diagnostic.Problem{Reason: clusterv1.ReasonServiceRejected, Message: message}
 }
 
-// requireEndpoint marks the working ports as failed if the load balancer can use no proxy.
+// requireEndpoint marks the working ports as failed if the load balancer can use no proxy. Otherwise a port
+// that the external load balancer has accepted would look healthy, although its traffic reaches no proxy.
 func (r *Reconciler) requireEndpoint(d *demand, states map[ipam.Port]v1alpha1.ExternalPort) {
 	cause := proxystate.WhyNoEndpoint(r.Tracker.Pool(d.allocated[0].Spec.ProxyPool), d.address.Is6())
 	if cause == "" {
@@ -280,7 +283,9 @@ func (r *Reconciler) requireEndpoint(d *demand, states map[ipam.Port]v1alpha1.Ex
 	}
 }
 
-// publish copies the Service's state to the Addresses. blocked says why the Service cannot be changed, or is zero.
+// publish copies the Service's state to the Addresses. blocked says why the Service cannot be changed, or is
+// zero. From there, proxies learn the node ports at which the external load balancer's traffic arrives, and
+// LoadBalancers get their public addresses.
 func (r *Reconciler) publish(ctx context.Context, d *demand, e *evidence, blocked diagnostic.Problem) error {
 	common := v1alpha1.AddressExternal{ServiceName: ServiceName(d.address)}
 	if err := r.clients.describe(ctx, d.pool.Spec.ExternalLoadBalancer, e.service, &common); err != nil {

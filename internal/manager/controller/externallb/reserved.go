@@ -13,7 +13,8 @@ import (
 // discardPort replaces a reserved port that was a Service's last one, because a Service needs a port.
 const discardPort = 9
 
-// isHostPort reports whether Nodes commonly use a port number.
+// isHostPort reports whether Nodes commonly use a port number. If an external load balancer uses a Node's own
+// address, reservePorts refuses these ports, so that a tenant cannot capture traffic such as SSH.
 func isHostPort(number int32) bool {
 	switch number {
 	case 22, 2379, 2380, 6443, 7980, 7981, 9345: // SSH, etcd, the API server, the proxies and RKE2
@@ -26,7 +27,9 @@ func isHostPort(number int32) bool {
 	return isComponent || isNodePort
 }
 
-// hasNodeAddress reports whether a public address of the Service, which may be nil, is a Node's.
+// hasNodeAddress reports whether a public address of the Service, which may be nil, is a Node's. Some load
+// balancer implementations, such as the ServiceLB of k3s, listen on the hub's Nodes. The Service must then
+// not get the ports that the Nodes need.
 func (c *clientChecker) hasNodeAddress(ctx context.Context, service *corev1.Service) (bool, error) {
 	for _, public := range publicAddresses(service) {
 		ip, err := netip.ParseAddr(public.IP)
@@ -60,7 +63,9 @@ func (d *demand) reservePorts(service *corev1.Service, hasNodeAddress bool) {
 	}
 }
 
-// withoutReserved removes the ports that a Service got before they were known to be reserved.
+// withoutReserved removes the ports that the hub's Nodes need, such as SSH, from the record of an external
+// load balancer's Service. The Service can have got them before it turned out to use a Node's address. If no
+// port remains, discardPort takes their place, because a Service needs one.
 func (d *demand) withoutReserved(record serviceRecord) serviceRecord {
 	if !d.reserved.HasAny(record.ports()...) {
 		return record

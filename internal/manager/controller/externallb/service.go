@@ -82,7 +82,9 @@ func isManagedService(service *corev1.Service) bool {
 	return metav1.HasLabel(service.ObjectMeta, v1alpha1.LabelExternalLoadBalancer) || recordOf(service).Pool != ""
 }
 
-// desiredService returns the Service for a record. It keeps what others have added to have, which may be nil.
+// desiredService returns the Service of type LoadBalancer that requests an external load balancer, such as a
+// cloud's, in front of the proxies. record lists its ports, and is stored in an annotation so that it
+// survives a restart of the manager. It keeps what others have added to have, which may be nil.
 func desiredService(have *corev1.Service, d *demand, record serviceRecord) *corev1.Service {
 	settings := d.pool.Spec.ExternalLoadBalancer
 	service := have.DeepCopy()

@@ -228,7 +228,9 @@ func (r *Reconciler) isExhausted(ctx context.Context, namespace string, ref v1al
 	return counted && free == 0
 }
 
-// split separates the claims that are to be deleted, and forgets those that are gone.
+// split separates the IPAddressClaims that an earlier reconcile decided to delete (returned) from the others,
+// and forgets those that are gone. The cache may still show a returned claim, but its address must not
+// reenter the pool.
 func (p *progress) split(claims []claim) (kept, returned []claim) {
 	remaining := sets.New[types.UID]()
 	for _, c := range claims {
@@ -251,7 +253,8 @@ func (p *progress) setAges(claims []claim, now time.Time) {
 	}
 }
 
-// since returns a time for each of claims: the one in previous, or else now.
+// since returns a time for each of claims: the one in previous, or else now. Callers use it to measure,
+// across reconciles, how long each IPAddressClaim has been known or unneeded.
 func since(previous map[types.UID]time.Time, claims []claim, now time.Time) map[types.UID]time.Time {
 	out := map[types.UID]time.Time{}
 	for _, c := range claims {

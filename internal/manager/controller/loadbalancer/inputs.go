@@ -127,7 +127,9 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 	return nil
 }
 
-// onlyFamily returns a copy of groups without the target addresses of other IP families.
+// onlyFamily returns a copy of groups without the target addresses of other IP families. resolveTargets
+// validates the copy to detect that all targets of one family were rejected, although those of the other
+// family work.
 func onlyFamily(groups []v1alpha1.TargetGroup, f clusterv1.IPFamily) []v1alpha1.TargetGroup {
 	out := make([]v1alpha1.TargetGroup, len(groups))
 	for i := range groups {

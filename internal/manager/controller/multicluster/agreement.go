@@ -38,9 +38,10 @@ func hashRules(rules []v1alpha1.RouteRule) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// agree chooses which rules to serve when members may have different ones. previous is status.agreedRules.
-// entitled is the number of members to which the hub administrator has given a share, whether or not they are
-// candidates.
+// agree chooses which HTTP rules a MultiClusterService serves when its members, the Ingresses or HTTPRoutes
+// in several tenant clusters, may have different ones. Members with other rules get no requests, so that none
+// can take the others' traffic by changing its rules. previous is status.agreedRules. entitled is the number
+// of members to which the hub administrator has given a share, whether or not they are candidates.
 //
 // Only candidates with a weight above 0 vote. If they all have the same rules, those are served. Otherwise the
 // previously agreed rules stay while a voter has them, and chooseByWeight decides if none does. Rules become
@@ -75,8 +76,9 @@ func agree(previous string, candidates []candidate, entitled int) agreement {
 	return agreement{}
 }
 
-// chooseByWeight chooses the rules when the voters differ and none has the agreed rules. Among the voters with
-// the best priority, the rules with the highest total weight win. The order of spec.members breaks a tie.
+// chooseByWeight chooses the HTTP rules of a MultiClusterService when its voters, the members with a weight
+// above 0, differ and none has the previously agreed rules. Among the voters with the best priority, the
+// rules with the highest total weight win. The order of spec.members breaks a tie.
 func chooseByWeight(voters []candidate) agreement {
 	best := slices.MinFunc(voters, func(a, b candidate) int { return cmp.Compare(a.priority(), b.priority()) }).priority()
 	weights := map[string]int32{}

@@ -140,7 +140,8 @@ func (m *member) rules(in inputs, ours *clusterv1.LoadBalancer) (*v1alpha1.Route
 	return route, rules, nil
 }
 
-// verifiesClients reports whether any Route asks for client certificates on a hostname of route.
+// verifiesClients reports whether any Route asks for client certificates on a hostname of route. If so, the
+// member cannot join a MultiClusterService, whose Route would serve its backends without that check.
 func (m *member) verifiesClients(route *v1alpha1.Route, hostname string) bool {
 	asks := func(rule v1alpha1.RouteRule) bool { return rule.ClientAuth }
 	for _, other := range m.from.routes {
@@ -167,7 +168,9 @@ func allowsHTTP(l *clusterv1.LoadBalancer, listener *v1alpha1.ListenerReference)
 	})
 }
 
-// isOpen reports whether a listener of l exists and serves clients without a certificate.
+// isOpen reports whether a listener of l exists and serves clients without a certificate. A member that is
+// attached to any other listener cannot join a MultiClusterService, whose Route would bypass the listener's
+// checks.
 func (m *member) isOpen(l *clusterv1.LoadBalancer, ref v1alpha1.ListenerReference) bool {
 	for _, r := range m.from.routes {
 		for _, listener := range r.Spec.Listeners {
@@ -179,8 +182,9 @@ func (m *member) isOpen(l *clusterv1.LoadBalancer, ref v1alpha1.ListenerReferenc
 	return false
 }
 
-// selectHost returns the virtual host that m selects, or nil, and its hostname. That is "" for a
-// virtual host without hostnames.
+// selectHost returns the virtual host of a member's Route whose rules the MultiClusterService serves, or nil,
+// and its hostname. That is "" for a virtual host without hostnames. Unless the member names a hostname, it
+// prefers a host with one of the MultiClusterService's hostnames, and otherwise takes the first.
 func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 	wanted := m.service.Spec.HTTP.Hostnames
 	if m.Hostname != "" {
@@ -197,8 +201,9 @@ func (m *member) selectHost(r *v1alpha1.Route) (*v1alpha1.VirtualHost, string) {
 	return &r.Spec.VirtualHosts[0], cmp.Or(r.Spec.VirtualHosts[0].Hostnames...)
 }
 
-// checkOtherRoutes returns a problem if another Route restricts a part of the host, such as /admin.
-// Without that Route, the member's rules would let those requests pass.
+// checkOtherRoutes returns a problem if another Route of a member's tenant restricts a part of the member's
+// host, such as /admin. A MultiClusterService copies only the member's own rules, so its Route would let
+// those requests pass.
 func (m *member) checkOtherRoutes(route *v1alpha1.Route, hostname string, own []v1alpha1.RouteRule) *diagnostic.Problem {
 	for _, other := range m.from.routes {
 		if other == route || other.Spec.ClassName != route.Spec.ClassName || other.Spec.LoadBalancer != route.Spec.LoadBalancer {
@@ -241,8 +246,10 @@ func covers(host v1alpha1.VirtualHost, hostname string) bool {
 	return len(host.Hostnames) == 0 || slices.ContainsFunc(host.Hostnames, matches)
 }
 
-// restrictsMore reports whether one of rules refuses clients that one of own may allow. Only source
-// ranges can be compared, so any other restriction counts.
+// restrictsMore reports whether one of rules refuses clients that one of own may allow. Only source ranges
+// can be compared, so any other restriction counts. own holds the rules of a MultiClusterService's member,
+// and rules those of another Route on its host. If the result is true, serving own alone could bypass a
+// restriction.
 func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
 	for _, rule := range rules {
 		for _, ownRule := range own {
@@ -258,8 +265,9 @@ func restrictsMore(rules, own []v1alpha1.RouteRule) bool {
 	return false
 }
 
-// addRules adds the backends of m's rules to the corresponding rules of to. It leaves to unchanged if
-// it returns a problem.
+// addRules gives member m its share of the requests of a MultiClusterService. It adds the backends of m's
+// rules, which come from its own Route from, to the corresponding rules of the shared Route to. It leaves to
+// unchanged if it returns a problem.
 func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) *diagnostic.Problem {
 	var backends []v1alpha1.RouteBackend
 	splits := make([][]v1alpha1.WeightedBackend, len(rules))
@@ -310,7 +318,9 @@ func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) 
 	return nil
 }
 
-// scaleWeights returns a copy of shares whose weights add up to exactly m's weight times weightScale.
+// scaleWeights returns a copy of shares whose weights add up to exactly m's weight times weightScale. A
+// member that splits a rule among several backends, such as a canary, thus keeps its own proportions without
+// getting a larger share of the MultiClusterService's requests.
 func (m *member) scaleWeights(shares []v1alpha1.WeightedBackend) []v1alpha1.WeightedBackend {
 	var total int64
 	for _, s := range shares {

@@ -244,8 +244,9 @@ func withFastDefaults(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	return c
 }
 
-// allowedTargets returns the targets of g within the Tenant's targetCIDRs and quota. It omits DNS
-// names, which could resolve to any address.
+// allowedTargets returns the targets of g within the Tenant's targetCIDRs and quota. It omits DNS names,
+// which could resolve to any address. A MultiClusterService copies the targets to the system namespace, which
+// has no Tenant, so the Tenant's limits must be applied first.
 func (n *namespace) allowedTargets(g *v1alpha1.TargetGroup) (out []v1alpha1.Target) {
 	allowed := translate.TargetFilter(n.tenant)
 	for i, t := range g.Spec.Targets {

@@ -68,8 +68,9 @@ func (o *objects) input(set *appsv1.DaemonSet, limit int) placement.Input {
 	return in
 }
 
-// relays reports whether a proxy pool relays the packets of older connections to the proxy that has them. That
-// requires kernel support on all of its proxies in service, and a ProxyPool that does not disable it.
+// relays reports whether a proxy pool relays the packets of older connections to the proxy that has them.
+// That requires kernel support on all of its proxies in service, and a ProxyPool that does not disable it.
+// With BGP, removing a surplus proxy would otherwise break connections, so the manager keeps all proxies.
 func (o *objects) relays(proxyPool string) bool {
 	for _, proxy := range o.proxies.Items {
 		inService := proxy.Spec.Fenced == nil && proxy.Status.Phase != v1alpha1.ProxyDecommissioned

@@ -131,7 +131,9 @@ func eventReason(state placement.State) string {
 	}
 }
 
-// setState writes the placement label of a Node. An active Node has no label.
+// setState writes the placement label of a Node. An active Node has no label. The label says whether the
+// Node's proxy is draining or on standby, which is how the manager limits the number of Nodes that run a
+// proxy.
 func (r *reconciler) setState(ctx context.Context, node *corev1.Node, state placement.State) error {
 	patch := client.MergeFromWithOptions(node.DeepCopy(), client.MergeFromWithOptimisticLock{})
 	if state == placement.Active {
@@ -157,7 +159,9 @@ func (r *reconciler) removeLabels(ctx context.Context, hub *objects) error {
 	return errors.Join(errs...)
 }
 
-// deleteDecommissioned deletes the Proxies that Nodes on standby leave behind.
+// deleteDecommissioned deletes the Proxies that Nodes on standby leave behind. A Node is on standby if it
+// runs no proxy because of --max-proxy-nodes. A Proxy that is fenced or limited to certain addresses stays,
+// so that this still applies if the proxy returns.
 func (r *reconciler) deleteDecommissioned(ctx context.Context, hub *objects) error {
 	for i := range hub.proxies.Items {
 		proxy := &hub.proxies.Items[i]

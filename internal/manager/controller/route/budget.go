@@ -47,7 +47,9 @@ type budgets struct {
 	namespaces map[string]namespaceBudgets
 }
 
-// admit records the current version of a Route and returns its verdict, which is zero for an invalid Route.
+// admit records the current version of a Route and returns whether it fits its tenant's budget, so that the
+// status can report what the proxies decide. This budget.Verdict is unrelated to a proxy's verdict, and is
+// zero for an invalid Route.
 func (b *budgets) admit(ctx context.Context, route *v1alpha1.Route, owner routeOwner) (budget.Verdict, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

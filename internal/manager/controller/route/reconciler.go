@@ -129,6 +129,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 }
 
 // markWaiting records that a Route waits for its final status, and returns how long it has waited so far.
+// Reconcile writes a transient status, such as WaitingForProxies, only after waitingDelay. Proxies normally
+// answer sooner, which saves a write.
 func (r *Reconciler) markWaiting(key types.NamespacedName) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,8 +10,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// drainingInCopies returns the UIDs of the draining targets of g that are not drained yet in the
-// copies that MultiClusterServices use.
+// drainingInCopies returns the UIDs of the draining targets of g that are not drained yet in the copies that
+// MultiClusterServices use. Such a target must not be reported as drained, because it may still have
+// connections that came through the MultiClusterService.
 func (r *Reconciler) drainingInCopies(ctx context.Context, g *v1alpha1.TargetGroup) (map[string]bool, error) {
 	if !hasDrainingTarget(g) {
 		return nil, nil

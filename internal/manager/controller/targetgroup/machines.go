@@ -72,8 +72,9 @@ func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (s
 	return adding, "The target has not been health checked by any running proxy yet."
 }
 
-// delegatedTo returns the name of the LoadBalancer whose Machines or Nodes g lists, if a backend
-// other than Fairlead's proxies serves that LoadBalancer. Otherwise it returns "".
+// delegatedTo returns the name of the LoadBalancer whose Machines or Nodes g lists, if a backend other than
+// Fairlead's proxies serves that LoadBalancer. Otherwise it returns "". The proxies' reports then say nothing
+// about the targets, so the status of g refers to that LoadBalancer for the progress of a drain.
 func (r *Reconciler) delegatedTo(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
 	if !isGenerated(g) {
 		return "", nil

@@ -207,8 +207,9 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenan
 	}), nil
 }
 
-// addProxyPools finds the Addresses that belong to LoadBalancers in namespace, in any phase, and
-// adds the names of their proxy pools to pools.
+// addProxyPools finds the Addresses that belong to LoadBalancers in namespace, in any phase, and adds the
+// names of their proxy pools to pools. Connections can outlive their LoadBalancer, so a drain must also wait
+// for the proxies of these pools.
 func (r *Reconciler) addProxyPools(ctx context.Context, namespace string, pools map[string]struct{}) error {
 	list := &v1alpha1.AddressList{}
 	if err := r.Client.List(ctx, list, client.MatchingFields{AddressesByNamespace: namespace}, client.UnsafeDisableDeepCopy); err != nil {

@@ -89,7 +89,9 @@ func (e *exclusionTracker) Start(ctx context.Context) error {
 	}
 }
 
-// refresh reads the hub's network, and enqueues the Tenants that a change can affect.
+// refresh reads the hub's network, and enqueues the Tenants that a change can affect. Their reconcile updates
+// the hub addresses that they must not use as targets. An API server stays protected for apiServerRetention
+// after it was last listed, because it leaves the list on every restart.
 func (e *exclusionTracker) refresh(ctx context.Context) error {
 	found, err := e.readHubNetwork(ctx)
 	if err != nil {
@@ -127,7 +129,8 @@ func (e *exclusionTracker) refresh(ctx context.Context) error {
 	return nil
 }
 
-// enqueueForNodes enqueues the Tenants whose ranges contain an added or removed Node address.
+// enqueueForNodes enqueues the Tenants whose ranges contain an added or removed Node address. The Nodes are
+// the hub's own, and each Tenant's status must follow them to restrict their use as targets.
 func (e *exclusionTracker) enqueueForNodes(tenants []v1alpha1.Tenant, before, after []netip.Addr) {
 	changed := sets.New(before...).SymmetricDifference(sets.New(after...)).UnsortedList()
 	if len(changed) == 0 {
@@ -142,7 +145,8 @@ func (e *exclusionTracker) enqueueForNodes(tenants []v1alpha1.Tenant, before, af
 	}
 }
 
-// enqueueForPods enqueues the Tenants whose ranges overlap an added or removed Pod CIDR.
+// enqueueForPods enqueues the Tenants whose ranges overlap an added or removed Pod CIDR. It drops their
+// cached exclusions, so that their reconcile keeps them from using the hub's Pods as targets.
 func (e *exclusionTracker) enqueueForPods(tenants []v1alpha1.Tenant, before, after []netip.Prefix) {
 	changed := sets.New(before...).SymmetricDifference(sets.New(after...)).UnsortedList()
 	if len(changed) == 0 {
@@ -188,6 +192,7 @@ func (e *exclusionTracker) readServiceNetworks(ctx context.Context) ([]netip.Pre
 }
 
 // readHubNetwork reads the hub's Service networks, Pod CIDRs, and the addresses of its API servers and Nodes.
+// A Tenant's spec.targetCIDRs may include them, and Tenants must not reach them through the proxies.
 func (e *exclusionTracker) readHubNetwork(ctx context.Context) (hubNetwork, error) {
 	services, err := e.readServiceNetworks(ctx)
 	if err != nil {
@@ -265,7 +270,9 @@ func (e *exclusionTracker) hasReadHub() bool {
 	return e.hub != nil
 }
 
-// setStatus sets the target restrictions in the status of t.
+// setStatus lists in the status of t the addresses within its spec.targetCIDRs that it must not use as
+// targets, such as the hub's own networks and API servers, and the narrower ranges of other Tenants. Proxies
+// and other backends read them there.
 func (e *exclusionTracker) setStatus(ctx context.Context, t *v1alpha1.Tenant) error {
 	if !e.hasReadHub() {
 		if err := e.refresh(ctx); err != nil {

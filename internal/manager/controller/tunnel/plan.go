@@ -143,7 +143,9 @@ func newPlan(in *inputs) plan {
 	return p
 }
 
-// previousPeers returns the proxies that the classes' status currently lists, by name.
+// previousPeers returns the proxies that the classes' status currently lists, by name. newPlan starts from
+// them, so that a proxy keeps its address inside the tunnels, and keeps its published keys and endpoint while
+// it restarts.
 func (in *inputs) previousPeers() map[string]v1alpha1.TunnelPeer {
 	peers := map[string]v1alpha1.TunnelPeer{}
 	for _, class := range in.classes {
@@ -184,7 +186,9 @@ func (in *inputs) proxyAddresses(previous map[string]v1alpha1.TunnelPeer) map[st
 	return addresses
 }
 
-// entryClass returns the class for a pool's entry, or nil. It prefers the current class, the default, and the oldest.
+// entryClass returns the class for a proxy pool's entry, the LoadBalancer through which tunnel connectors
+// reach the proxies. It prefers the current class, then the default, and then the oldest. It returns nil if
+// no class has a usable AddressPool.
 func (in *inputs) entryClass(current string, classes []*v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass {
 	for _, name := range []string{current, tenancy.DefaultClass(nil, slices.Values(classes))} {
 		i := slices.IndexFunc(classes, func(c *v1alpha1.LoadBalancerClass) bool { return c.Name == name })
@@ -209,10 +213,10 @@ func (in *inputs) addressPoolsOf(class *v1alpha1.LoadBalancerClass) (pools []*v1
 	return pools
 }
 
-// addEntry adds a proxy pool's entry LoadBalancer and its TargetGroups to the plan. The entry has a UDP port
-// for each proxy that has no endpoint of its own. The result maps proxy names to the endpoints that are
-// already allocated. If the first AddressPool of the entry's class has proxyHosts, no entry is needed, and the
-// result holds the hosts' endpoints.
+// addEntry adds a proxy pool's entry, the LoadBalancer through which tunnel connectors reach the proxies, and
+// its TargetGroups to the plan. The entry has a UDP port for each proxy that has no endpoint of its own. The
+// result maps proxy names to the endpoints that are already allocated. If the first AddressPool of the
+// entry's class has proxyHosts, no entry is needed, and the result holds the hosts' endpoints.
 func (p plan) addEntry(in *inputs, pool string, classes []*v1alpha1.LoadBalancerClass, hosts []host) map[string]string {
 	current := cmp.Or(in.entries[entryName(pool)], &clusterv1.LoadBalancer{})
 	class := in.entryClass(current.Spec.ClassName, classes)
@@ -299,7 +303,9 @@ func freePort(number int32, taken []clusterv1.Port) int32 {
 	return number
 }
 
-// newEntry returns an entry without ports. It keeps the other fields of current, such as addresses and source ranges.
+// newEntry returns a proxy pool's entry, the LoadBalancer through which tunnel connectors reach the proxies.
+// The caller adds a port for each proxy. It keeps the other fields of current, such as addresses and source
+// ranges.
 func newEntry(
 	pool string, class *v1alpha1.LoadBalancerClass, addressPools []*v1alpha1.AddressPool, current *clusterv1.LoadBalancer,
 ) *clusterv1.LoadBalancer {
@@ -316,7 +322,9 @@ func newEntry(
 	return entry
 }
 
-// newGroup returns the TargetGroup behind one port of an entry. Its only target is the proxy's host.
+// newGroup returns the TargetGroup behind one port of an entry, the LoadBalancer through which tunnel
+// connectors reach the proxies. Its only target is the proxy's host, so that a connector reaches that
+// particular proxy.
 func newGroup(h host, port string) *v1alpha1.TargetGroup {
 	target := v1alpha1.Target{Name: h.name, UID: port, State: v1alpha1.TargetServing, Weight: new(int32(1)), Ready: new(true)}
 	for _, inFamily := range []func(netip.Addr) bool{netip.Addr.Is4, netip.Addr.Is6} {

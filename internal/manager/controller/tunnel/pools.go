@@ -101,9 +101,9 @@ func (r *poolReconciler) read(ctx context.Context) (*inputs, map[string]*v1alpha
 }
 
 // keepUsed removes the classes and AddressPools that other LoadBalancers still use from in.retiredClasses and
-// in.retiredPools. An entry normally leaves a class or pool that is being deleted, so that the deletion can
-// finish. If the deletion is blocked anyway, the entry stays, so that a mistaken deletion does not interrupt
-// the tunnels.
+// in.retiredPools. An entry, the LoadBalancer through which tunnel connectors reach the proxies, normally
+// leaves a class or pool that is being deleted, so that the deletion can finish. If the deletion is blocked
+// anyway, the entry stays, so that a mistaken deletion does not interrupt the tunnels.
 func (r *poolReconciler) keepUsed(ctx context.Context, in *inputs) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

@@ -106,7 +106,9 @@ func (r *registry) release(tenant types.UID, now time.Time) {
 	r.releaseKeysExcept(tenant, nil)
 }
 
-// canClaim reports whether no other Tenant and no proxy had one of the keys first.
+// canClaim reports whether a Tenant may use its connectors' WireGuard public keys, because no other Tenant
+// and no proxy had one of them first. A key identifies a peer, and an agent could publish one that it has
+// copied.
 func (r *registry) canClaim(tenant types.UID, connectors []v1alpha1.TunnelConnector, proxies []*proxystate.Proxy) bool {
 	return !slices.ContainsFunc(keysOf(connectors), func(key string) bool {
 		if owner, taken := r.keys[key]; taken {
@@ -144,7 +146,9 @@ func keysOf(connectors []v1alpha1.TunnelConnector) (keys []string) {
 	return keys
 }
 
-// parseConnectors parses the annotation of an agent's Lease, which the tenant controls.
+// parseConnectors parses the annotation of an agent's Lease that lists the WireGuard public keys of its
+// tunnel connectors. The tenant controls it, and the result reaches the proxies, so any malformed or
+// duplicate key or ordinal makes the whole annotation invalid.
 func parseConnectors(annotation string) (connectors []v1alpha1.TunnelConnector, valid bool) {
 	const maxLength = 2048
 	if len(annotation) > maxLength || json.Unmarshal([]byte(cmp.Or(annotation, "null")), &connectors) != nil {

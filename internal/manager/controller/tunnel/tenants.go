@@ -357,7 +357,9 @@ func (s *tenantState) withGrace(old *metav1.Condition, observed metav1.Condition
 	return observed
 }
 
-// connectedClasses returns the classes for which the tunnel works. Each has its own reportGrace.
+// connectedClasses returns the classes for which the tunnel works. Each has its own reportGrace. The result
+// goes into status.tunnelConnectedClasses, so that a tunnel that is down for one proxy pool is not reported
+// on the LoadBalancers and Routes of the others.
 func (s *tenantState) connectedClasses(t *v1alpha1.Tenant, version proxystate.Version, pools []poolView, now time.Time) []string {
 	var names []string
 	unknownSince := map[string]time.Time{}
@@ -423,8 +425,9 @@ func (r *tenantReconciler) recordEvent(t *v1alpha1.Tenant, c metav1.Condition) {
 	}
 }
 
-// poolsOf returns the proxy pools of a Tenant's LoadBalancers and Routes. Without any, it returns the pool of its
-// default class, or else all that it can use.
+// poolsOf returns the proxy pools of a Tenant's LoadBalancers and Routes. Without any, it returns the pool of
+// its default class, or else all that it can use. Only the proxies of these pools count for the Tenant's
+// TunnelConnected condition.
 func (r *tenantReconciler) poolsOf(ctx context.Context, t *v1alpha1.Tenant) ([]poolView, error) {
 	classes, balancers, routes := &v1alpha1.LoadBalancerClassList{}, &clusterv1.LoadBalancerList{}, &v1alpha1.RouteList{}
 	if err := errors.Join(

@@ -32,8 +32,10 @@ func newWaitTracker() waitTracker {
 	return waitTracker{tenants: map[types.UID]tenantWait{}, proxies: map[string]int64{}}
 }
 
-// observeProxies remembers which proxies have detected a hub restore. A proxy that has not renewed
-// its Lease yet is ignored, because its Proxy status may come from the backup.
+// observeProxies remembers which proxies have detected a hub restore. A proxy that has not renewed its Lease
+// yet is ignored, because its Proxy status may come from the backup. If such a proxy restarts, it reports the
+// same restore as a new one. The record lets restarted recognize that, so that an agent that is down does not
+// get a new deadline.
 func (w *waitTracker) observeProxies(proxies []*proxystate.Proxy) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

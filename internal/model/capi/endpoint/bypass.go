@@ -20,7 +20,9 @@ const (
 	chosenByProvider
 )
 
-// provenance returns who chooses the endpoint of i, which may be nil.
+// provenance returns who chooses the control plane endpoint of i, which may be nil. An endpoint that a user
+// chose is one for Fairlead to serve, whereas one that the infrastructure provider chose belongs to the
+// provider's own load balancer.
 func (i *InfraCluster) provenance() provenance {
 	if i == nil {
 		return chosenByUnknown

@@ -127,7 +127,8 @@ func (r InfraRule) withCaveat(advice string) string {
 	return advice + "; however, " + r.Caveat
 }
 
-// missingSettings returns the required settings that i lacks, formatted as field=value.
+// missingSettings returns the required settings that i lacks, formatted as field=value. Without them, the
+// infrastructure provider creates its own control plane endpoint instead of using Fairlead's.
 func (i *InfraCluster) missingSettings() []string {
 	var out []string
 	for _, s := range InfraRuleFor(i.Group, i.Kind).Settings {

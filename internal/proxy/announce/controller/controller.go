@@ -379,7 +379,8 @@ func (f *follower) save() {
 	f.unsaved = false
 }
 
-// leasesOf returns the leases that AddressPools need, each with the address that other proxies hold.
+// leasesOf returns the DHCP leases that this proxy must renew for AddressPools that get their addresses by
+// DHCP. Each has the address from the pool's status, if any, so that all proxies request the same one.
 func leasesOf(pools []any) (out []dhcp.Lease) {
 	for _, o := range pools {
 		p := o.(*v1alpha1.AddressPool)
@@ -510,8 +511,8 @@ func (c *Controller) watchStatus(ctx context.Context) {
 	}
 }
 
-// externalTraffic returns whether external load balancers still use this proxy, according to its Proxy
-// object.
+// externalTraffic returns whether external load balancers, such as a cloud's, still send traffic to this
+// proxy, according to its Proxy object. A drain must not finish before they have stopped.
 func (c *Controller) externalTraffic() v1alpha1.ExternalTraffic {
 	proxies, _ := c.proxies.List()
 	for _, o := range proxies {

@@ -79,7 +79,10 @@ func (p *peer) recordFence(h heartbeat) {
 	}
 }
 
-// updateClaim ages the peers' claims by one tick and evaluates the most severe one.
+// updateClaim decides, once per tick, whether this proxy gives up its addresses because of a peer's claim:
+// that this proxy is fenced, that its configuration is outdated, or that only the peer reaches the hub.
+// Claims keep a proxy that is cut off from the hub from announcing addresses that may have been reallocated.
+// The result is stored in g.claim.
 func (g *Group) updateClaim(local Local) {
 	g.updateLag(local)
 
@@ -241,7 +244,8 @@ func (g *Group) updateLag(local Local) {
 	}
 }
 
-// peerAhead returns the first peer that has a newer configuration with other addresses, or nil.
+// peerAhead returns the first peer that has a newer configuration with other addresses, or nil. That is the
+// evidence that this proxy has missed changes in the hub; updateLag measures how long it lasts.
 func (g *Group) peerAhead(local Local) *peer {
 	for _, p := range g.peers {
 		if !p.isHeard() || p.last.Status == Stopped {

@@ -189,7 +189,10 @@ func (p *peer) record(h heartbeat) {
 	p.relays = h.Ring != 0
 }
 
-// tick ages the peer by one interval. The arguments are restartHold and slowRestartHold in ticks.
+// tick ages the peer by one heartbeat interval, and takes away its addresses once it has been silent for too
+// long. That happens quickly if its host is dead or its data plane ends with the process. A peer that
+// forwards in the kernel keeps them for restartTicks, so that a restart moves no traffic. The arguments are
+// restartHold and slowRestartHold in ticks.
 func (p *peer) tick(restartTicks, slowRestartTicks int) {
 	p.silentTicks++
 	p.hostSilentTicks++
@@ -512,7 +515,9 @@ func (g *Group) Tick(local Local) Result {
 	return result
 }
 
-// contactPeers returns the heartbeats that are due, and the hosts whose heartbeat is late.
+// contactPeers returns the heartbeats to send in this interval, and the hosts to probe with ARP or NDP
+// because their heartbeat is late. An answer to the probe tells a restarting process from a dead host. Hosts
+// that have long been dead are contacted less often.
 func (g *Group) contactPeers() (send []Packet, probe []netip.Addr) {
 	for _, p := range g.peers {
 		longDead := p.hostSilentTicks > g.ticks(missingAfter)
@@ -544,8 +549,9 @@ func (g *Group) hasDiscoveredPeers() bool {
 	return !slices.ContainsFunc(g.peers, mayStillAnswer)
 }
 
-// updateRing installs a ring of the hosts that relay. If the ring has grown, it starts g.settling, which
-// keeps the owners unchanged until the peers have installed the same ring or the wait times out.
+// updateRing installs the relay ring: the circle of hosts that pass on the packets of connections that they
+// do not know, so that those survive when an address moves. If the ring has grown, it starts g.settling,
+// which keeps addresses from moving until the peers have installed the same ring or the wait times out.
 func (g *Group) updateRing() {
 	var others []Peer
 	ring := []string{g.options.Name}
@@ -672,7 +678,9 @@ func candidates(members []member, a netip.Addr) []string {
 	return fittest(members, a, yielding)
 }
 
-// fittest returns the members with the best status among those whose stance is no worse than limit.
+// fittest returns the proxies with the best status among those that are willing enough to announce an
+// address. A stance expresses that willingness: with limit offering, proxies that yield the address are left
+// out, and with limit yielding, only those that cannot serve it at all.
 func fittest(members []member, a netip.Addr, limit stance) []string {
 	var names []string
 	best := Stopped

@@ -115,7 +115,9 @@ func (l reportList) page(after addressKey) (keyRange, []report) {
 	return keyRange{After: after, Through: rest[reportsPerPage-1].Key}, rest[:reportsPerPage]
 }
 
-// withPage returns the list in which a valid page replaces the reports of its range.
+// withPage updates this proxy's copy of a peer's reports, which say how well the peer serves each address.
+// They may not fit in one heartbeat, so each heartbeat carries a page that replaces one range of addresses. A
+// page that would grow the list beyond maxReports is ignored.
 func (l reportList) withPage(keys keyRange, page []report) reportList {
 	start := l.indexAfter(keys.After)
 	end := l.indexAfter(keys.Through)
@@ -126,7 +128,8 @@ func (l reportList) withPage(keys keyRange, page []report) reportList {
 	return newReportList(slices.Concat(l.reports[:start], page, l.reports[end:]))
 }
 
-// isValidPage reports whether a received page is sorted, lies within its range of keys, and has only known
+// isValidPage checks the per-address reports in a peer's heartbeat, before withPage merges them into a sorted
+// list. They must be sorted, lie within the range of addresses that the heartbeat names, and have only known
 // stances.
 func isValidPage(keys keyRange, page []report) bool {
 	previous := keys.After
@@ -139,8 +142,9 @@ func isValidPage(keys keyRange, page []report) bool {
 	return previous.compare(keys.Through) <= 0
 }
 
-// packetsFor returns a peer's heartbeats for this interval. They carry this proxy's reports until the
-// peer has acknowledged them.
+// packetsFor returns a peer's heartbeats for this interval. Normally that is one. While the peer lacks this
+// proxy's current reports, which list the addresses that it has faults with, yields or offers to take, up to
+// pagesPerTick heartbeats carry them in pages.
 func (g *Group) packetsFor(p *peer) []Packet {
 	if !g.assessed || !p.isHeard() || p.last.ReportsAck == g.reports.digest {
 		p.cursor = addressKey{}

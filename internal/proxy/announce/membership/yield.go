@@ -92,8 +92,9 @@ type rivals struct {
 
 const noRival = math.MaxInt32
 
-// rivalsFor summarizes what the peers report about an address, for a comparison with this proxy's impairment
-// own.
+// rivalsFor summarizes how many faults the peers have with an address, and which of them could take it over.
+// review compares that with own, this proxy's faults, to decide whether to yield the address or offer to take
+// it.
 func (g *Group) rivalsFor(a netip.Addr, own verdict.Impairment) rivals {
 	out := rivals{fewestFaults: noRival, bestOffer: noRival, margin: max(int(own.Margin), 1)}
 	for _, p := range g.peers {
@@ -124,7 +125,9 @@ func (g *Group) rivalsFor(a netip.Addr, own verdict.Impairment) rivals {
 	return out
 }
 
-// updateReports decides what this proxy does about each address that it or a peer does not fully serve.
+// updateReports decides what this proxy does about each address that it or a peer does not fully serve. It
+// can yield the address, offer to take it over, or keep serving it. The decisions are stored in g.reports,
+// which heartbeats carry to the peers, and from which each proxy computes the owners.
 func (g *Group) updateReports(assessment *Assessment) {
 	if !g.assessed && !g.mayAssess(assessment) {
 		return
@@ -196,7 +199,8 @@ func (g *Group) peersKnowReports() bool {
 	return g.age > g.assessedAt+g.ticks(assessmentWait) || !slices.ContainsFunc(g.peers, unaware)
 }
 
-// trackAddresses adds a history for each address that needs a decision.
+// trackAddresses adds an entry to g.histories for each address that this proxy does not fully serve, or that
+// a peer reports on. updateReports considers only those addresses for yielding or taking over.
 func (g *Group) trackAddresses() {
 	track := func(a netip.Addr) {
 		if g.histories[a] == nil {

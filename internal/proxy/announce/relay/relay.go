@@ -232,8 +232,9 @@ func (r *Ring) replaceTable(b *nl.Batch) {
 	r.table.Replace(b, sets, []nft.Chain{{Name: passChain}, r.hookChain()})
 }
 
-// replaceOptionalChains installs the chains that the settings need, and deletes the others so that they
-// cost nothing.
+// replaceOptionalChains installs two chains that are needed only at times, and otherwise deletes them so that
+// they cost nothing. One delays TCP resets while a peer is missing from the relay ring. The other counts the
+// traffic that still reaches a draining proxy.
 func (r *Ring) replaceOptionalChains(b *nl.Batch, settings Settings) (installed []nft.Chain) {
 	resets := nft.FilterChain(resetsChain, unix.NF_INET_POST_ROUTING, netfilter.PriorityRelayResets)
 	if settings.ResetDelay > 0 {

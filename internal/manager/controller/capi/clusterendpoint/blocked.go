@@ -157,8 +157,9 @@ func missingPortCause(c *unstructured.Unstructured, control contract.Reference, 
 		l.Name, diagnostic.List(missing, 8), clusterv1.AdditionalPortsAnnotation)
 }
 
-// servingFailure returns the message of the first condition that keeps l from being served and is
-// not expected to clear by itself, or "" if there is none.
+// servingFailure returns the message of the first condition that keeps l from being served and is not
+// expected to clear by itself, or "" if there is none. Events and conditions quote it to explain why a
+// Cluster still waits for its control plane endpoint.
 func servingFailure(l *clusterv1.LoadBalancer) string {
 	for _, kind := range []string{
 		clusterv1.ConditionMirrored, clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed,

@@ -53,7 +53,8 @@ func (r *Reconciler) patchEndpoint(ctx context.Context, c *unstructured.Unstruct
 	return nil
 }
 
-// inUse reports whether a kubeconfig or a Machine may already depend on the Cluster's endpoint.
+// inUse reports whether a kubeconfig or a Machine may already depend on the Cluster's endpoint. If so, a
+// ClusterEndpoint with another host or port must not replace that endpoint without the user's approval.
 func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
 	if yes, err := r.hasKubeconfig(ctx, c); err != nil || yes {
 		return yes, err
@@ -70,8 +71,9 @@ func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (b
 	return len(list.Items) > 0, nil
 }
 
-// hasKubeconfig reports whether the Cluster's kubeconfig Secret exists. To be safe, it returns true
-// if reading the Secret is forbidden.
+// hasKubeconfig reports whether the Cluster's kubeconfig Secret exists. To be safe, it returns true if
+// reading the Secret is forbidden. A kubeconfig contains the Cluster's endpoint, so its existence means that
+// clients may already use that endpoint.
 func (r *Reconciler) hasKubeconfig(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
 	secret := &metav1.PartialObjectMetadata{}
 	secret.SetGroupVersionKind(schema.GroupVersionKind{Version: "v1", Kind: "Secret"})

@@ -85,7 +85,9 @@ func (r *Reconciler) ensureLoadBalancer(
 	return nil
 }
 
-// firstMissing names an object of Cluster c that does not exist yet, or returns "".
+// firstMissing names an object of Cluster c that does not exist yet, or returns "". The infrastructure and
+// control plane objects determine the address and ports of the Cluster's LoadBalancer, so its creation waits
+// for them.
 func firstMissing(c *unstructured.Unstructured, infra, control contract.Reference) string {
 	switch {
 	case hasTopology(c) && control.Name == "": // Cluster API is about to set both references.

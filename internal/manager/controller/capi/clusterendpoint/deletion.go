@@ -63,7 +63,9 @@ func (r *Reconciler) releaseNetwork(ctx context.Context, c *unstructured.Unstruc
 	return nil
 }
 
-// providerKind returns the kind of the provider's object that implements l, or "" if there is none.
+// providerKind returns the kind of the provider's object that implements l, or "" if there is none. During
+// the deletion of a Cluster, the kind tells releaseNetwork whether l uses the Cluster's cloud network, and
+// would block its deletion.
 func (r *Reconciler) providerKind(ctx context.Context, l *clusterv1.LoadBalancer) (string, error) {
 	if l.Spec.InfrastructureRef != nil {
 		return l.Spec.InfrastructureRef.Kind, nil
@@ -128,7 +130,8 @@ func (r *Reconciler) otherUse(ctx context.Context, c *unstructured.Unstructured,
 	return "", nil
 }
 
-// otherClusterThatNames returns a Cluster besides c whose annotations select the named LoadBalancer, or "".
+// otherClusterThatNames returns a Cluster besides c whose annotations select the named LoadBalancer, or "". c
+// is being deleted, and a LoadBalancer that another Cluster still needs must not be deleted with it.
 func (r *Reconciler) otherClusterThatNames(ctx context.Context, c *unstructured.Unstructured, loadBalancer string) (string, error) {
 	clusters := &unstructured.UnstructuredList{}
 	clusters.SetGroupVersionKind(c.GroupVersionKind().GroupVersion().WithKind("ClusterList"))
@@ -152,7 +155,9 @@ func (r *Reconciler) otherClusterThatNames(ctx context.Context, c *unstructured.
 	return "", nil
 }
 
-// firstSelectedMachine returns a Machine that l selects, or "". Those of Cluster c are gone by now.
+// firstSelectedMachine returns a Machine that l selects, or "". It runs at the end of the deletion of Cluster
+// c, whose own Machines are gone by then. A result therefore means that l serves another Cluster, and must
+// not be deleted with c.
 func (r *Reconciler) firstSelectedMachine(ctx context.Context, c *unstructured.Unstructured, l *clusterv1.LoadBalancer) (string, error) {
 	selector, err := targetstate.Selector(l)
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// generatedOwner returns the owner for a generated ClusterEndpoint: the object that provided the
-// endpoint, or else the Cluster.
+// generatedOwner returns the owner for a generated ClusterEndpoint: the object that provided the endpoint, or
+// else the Cluster. A generated ClusterEndpoint is one that this controller creates to mirror the Cluster's
+// control plane endpoint.
 func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet) metav1.OwnerReference {
 	switch {
 	case from == rules.FromInfraCluster && infra.Object != nil:
@@ -79,7 +80,8 @@ func ownersFor(owner metav1.OwnerReference, c *unstructured.Unstructured) []meta
 	return []metav1.OwnerReference{owner}
 }
 
-// hasOwners reports whether e has the given owners, and no other LoadBalancer.
+// hasOwners reports whether e has the given owners, and no other LoadBalancer. syncGenerated uses it to
+// notice that the Cluster's LoadBalancer was recreated or replaced, and then updates the owner references.
 func hasOwners(e *clusterv1.ClusterEndpoint, want []metav1.OwnerReference) bool {
 	missing := sets.New[types.UID]()
 	for _, o := range want {
@@ -106,8 +108,9 @@ func (r *Reconciler) deleteGenerated(ctx context.Context, e *clusterv1.ClusterEn
 	return nil
 }
 
-// syncGenerated creates, updates or deletes the generated ClusterEndpoint according to plan. It
-// returns the Cluster's resulting ClusterEndpoints.
+// syncGenerated creates, updates or deletes the generated ClusterEndpoint according to plan. That object
+// mirrors the Cluster's control plane endpoint, and records which object provided it. syncGenerated returns
+// the Cluster's resulting ClusterEndpoints, including those that users created.
 func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, all []clusterv1.ClusterEndpoint, plan rules.Plan) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	found := false

@@ -40,8 +40,9 @@ func (r *Reconciler) indexLoadBalancer(cluster types.NamespacedName, named strin
 	r.clustersByLB[lbKey][cluster.Name] = true
 }
 
-// isNamedByEarlierCluster reports whether a Cluster whose name sorts before that of cluster refers to
-// the same LoadBalancer.
+// isNamedByEarlierCluster reports whether a Cluster whose name sorts before that of cluster refers to the
+// same LoadBalancer. Only the first such Cluster writes the LoadBalancer's EndpointPublished condition,
+// because the Clusters' reconciles would otherwise keep reverting each other's writes.
 func (r *Reconciler) isNamedByEarlierCluster(cluster types.NamespacedName, named string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -214,7 +214,8 @@ type announcement struct {
 }
 
 // verifyAddress returns why the address of l must not become a Cluster's endpoint yet, and when to check
-// again. It returns "" and 0 if the address is final.
+// again. It returns "" and 0 if the address is final. The endpoint is copied into certificates and
+// kubeconfigs, so the proxies first get time to detect another host with the same address.
 func (r *Reconciler) verifyAddress(ctx context.Context, cluster types.NamespacedName, l *clusterv1.LoadBalancer) (string, time.Duration) {
 	if l.Status.AnnouncedBy != "" {
 		remaining := duplicateDetectionTime - r.announcedFor(cluster, loadBalancerInput(l).Allocated.Host)
@@ -342,8 +343,9 @@ func awaitsRequestedAddress(l *clusterv1.LoadBalancer) bool {
 	return len(l.Spec.Addresses) > 0 && len(l.Status.Addresses) == 0 && !allocated
 }
 
-// isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It
-// returns false if l has none yet.
+// isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It returns false
+// if l has none yet. host is the Cluster's control plane endpoint, so the EndpointPublished condition then
+// warns that its traffic may not reach l.
 func isUnassignedIP(l *clusterv1.LoadBalancer, host string) bool {
 	want, err := netip.ParseAddr(host)
 	if err != nil || len(l.Status.Addresses) == 0 {

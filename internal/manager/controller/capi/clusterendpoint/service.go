@@ -68,9 +68,9 @@ func (r *Reconciler) resolveServices(ctx context.Context, cluster types.Namespac
 	return out, nil
 }
 
-// recordResolved stores a Cluster's resolved Service references for the next reconcile. If a
-// Service has the same problem as before, it preserves the time at which the problem was first
-// seen.
+// recordResolved stores a Cluster's resolved Service references for the next reconcile. If a Service has the
+// same problem as before, it preserves the time at which the problem was first seen. requeueAfter uses that
+// time to poll less often for a problem that persists.
 func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEndpoints) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,7 +136,8 @@ func resolveService(s *corev1.Service, ref *clusterv1.ServiceReference, currentE
 	return out
 }
 
-// hostsOf returns a Service's hostnames and IP addresses, or the reason why it has none.
+// hostsOf returns a Service's hostnames and IP addresses, or the reason why it has none. They are the
+// candidates for a Cluster's control plane endpoint if its ClusterEndpoint has spec.serviceRef.
 func hostsOf(s *corev1.Service) (out []string, problem *rules.Problem) {
 	no := func(reason, format string, args ...any) *rules.Problem {
 		return &rules.Problem{Reason: reason, Message: fmt.Sprintf("Service %s ", s.Name) + fmt.Sprintf(format, args...)}

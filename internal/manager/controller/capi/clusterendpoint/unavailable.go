@@ -46,8 +46,9 @@ func (r *Reconciler) ReportUnavailable(ctx context.Context, reason, message stri
 	return nil
 }
 
-// namedByClusters returns the control plane LoadBalancers that Clusters select by annotation. It
-// returns nil if Cluster API is not installed or listing Clusters is forbidden.
+// namedByClusters returns the control plane LoadBalancers that Clusters select by annotation. It returns nil
+// if Cluster API is not installed or listing Clusters is forbidden. While the controller cannot run,
+// ReportUnavailable needs this to recognize those that have no spec.role yet.
 func (r *Reconciler) namedByClusters(ctx context.Context) (map[types.NamespacedName]bool, error) {
 	kind, err := r.ServedKind("Cluster")
 	if err != nil || kind.Empty() {

@@ -116,8 +116,9 @@ func (r *Reconciler) recentlyMissing(lbKey types.NamespacedName) bool {
 	return now.Sub(r.missingSince[lbKey]) < machines.DefaultMaxWait
 }
 
-// annotatedKinds returns the kinds (Machine, Node) whose objects still have annotations for the
-// LoadBalancer. The kind passed as except is not checked.
+// annotatedKinds returns the kinds (Machine, Node) whose objects still have annotations for the LoadBalancer.
+// The kind passed as except is not checked. Callers use it to find the deletion hooks and state annotations
+// that remain after the LoadBalancer was deleted or changed its spec.targetKind.
 func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedName, except targetstate.Kind) (out []targetstate.Kind, _ error) {
 	for _, kind := range targetstate.Kinds() {
 		if kind == except || r.watched(kind).Empty() {

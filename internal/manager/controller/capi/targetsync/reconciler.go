@@ -262,8 +262,9 @@ func validateTargetKind(l *clusterv1.LoadBalancer) error {
 	return nil
 }
 
-// track records whether the LoadBalancer is waiting for proxies and returns its requeue delay, or 0
-// for none.
+// track records whether the LoadBalancer is waiting for proxies and returns its requeue delay, or 0 for none.
+// onProxyChange reconciles a waiting LoadBalancer whenever a proxy of its pool changes. The delay covers what
+// no watch reports, such as the end of MaxWait, the limit on blocking a Machine's deletion.
 func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machines.Plan) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -152,8 +152,8 @@ func (f *kindWatcher) handleDiscovery(kind targetstate.Kind, gvk schema.GroupVer
 	return f.reconciler.SetWatched(kind, gvk), nil
 }
 
-// needsNodes reports whether any LoadBalancer targets Nodes or any TargetGroup generated from Nodes
-// remains.
+// needsNodes reports whether any LoadBalancer targets Nodes or any TargetGroup generated from Nodes remains.
+// To save memory, the manager starts to watch the hub's Nodes only then.
 func (f *kindWatcher) needsNodes(ctx context.Context) bool {
 	balancers := &clusterv1.LoadBalancerList{}
 	if err := f.Client.List(ctx, balancers, client.MatchingFields{byNodeTargets: string(targetstate.Nodes)}, client.Limit(1)); err != nil {

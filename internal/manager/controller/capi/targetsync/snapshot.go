@@ -279,8 +279,9 @@ func (r *Reconciler) pruneTargets(lbKey types.NamespacedName, groups map[int]*v1
 	}
 }
 
-// updateWaitTimes tracks how long each target has been waiting to be removed, for comparison with
-// MaxWait. It returns a function that looks up that duration by target UID.
+// updateWaitTimes tracks how long each target has been waiting to be removed. After MaxWait, the controller
+// removes a Machine's deletion hook even if its drain is unconfirmed, so that the deletion is not blocked
+// forever. It returns a function that looks up the duration by target UID.
 func (r *Reconciler) updateWaitTimes(lbKey types.NamespacedName, v *snapshot) func(uid string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
