@@ -25,7 +25,8 @@ These reasons appear in conditions, port errors, events, metrics and the output 
 `
 )
 
-// reasonFiles returns the files that declare condition reasons.
+// reasonFiles returns the files that declare condition reasons. If several declare the same reason, the
+// first one explains it.
 func reasonFiles() []string {
 	return []string{
 		"api/cluster/v1beta1/conditions.go",
@@ -34,6 +35,10 @@ func reasonFiles() []string {
 		"internal/agent/syncer/errors.go",
 		"internal/kube/watchhealth/watchhealth.go",
 		"internal/proxy/report/status.go",
+		"internal/agent/routing/backend.go",
+		"internal/model/capi/endpoint/decide.go",
+		"internal/model/targetstate/decide.go",
+		"provider/contract/conditions.go",
 	}
 }
 

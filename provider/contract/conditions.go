@@ -47,7 +47,7 @@ const (
 	// ReasonIDInUse: another provider object already manages the load balancer in spec.id; remove
 	// spec.id from one of the two objects.
 	ReasonIDInUse = "IDInUse"
-	// ReasonIDChanged: spec.id was changed after the load balancer was created; revert it.
+	// ReasonIDChanged: the field spec.id was changed after the load balancer was created; revert it.
 	ReasonIDChanged = "IDChanged"
 	// ReasonNotSupported: the provider does not support a requested feature; remove the field, or use
 	// another provider.

@@ -35,6 +35,8 @@ func reasonText(reason string) string {
 		return "The proxy cannot set up announcement on its host; see the message, and check that the proxy has CAP_NET_ADMIN and CAP_NET_RAW."
 	case "ApplyFailed":
 		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
+	case "AsExpected":
+		return "No action is needed."
 	case "AuthenticatorNotVerified":
 		return "The certificate of an HTTPS auth-url is not verified; name its CA with fairlead.dev/auth-ca-secret, on the Ingress or in the defaults of its class."
 	case "BGPSessionDown":
@@ -59,6 +61,8 @@ func reasonText(reason string) string {
 		return "A sustained share of the clients' connections fails; check the network path of the client or target that the message names. Clients can cause this, so it is only a warning."
 	case "ConnectorUnreachable":
 		return "The tunnel works, but has only one connector; check the other fairlead-connector Pod in the tenant cluster."
+	case "CredentialsNotFound":
+		return "The credentials, or the reference to them, are missing or unreadable; see the message for the fix."
 	case "DHCPFailed":
 		return "The proxies cannot get or renew a DHCP lease, and keep trying; see the message and the AddressPool's status.leases."
 	case "DataplaneUnavailable":
@@ -75,16 +79,26 @@ func reasonText(reason string) string {
 		return "A proxy's host cannot serve the load balancer while it is forwarded directly, so a Service switches to NAT; fix the cause in the message, or use the PROXY protocol."
 	case "DirectForwardingUnavailable":
 		return "A proxy cannot pass packets to the targets unchanged, or the targets' replies are lost; fix the cause in the message, or use the PROXY protocol."
+	case "Draining":
+		return "The proxies named in the message may still send traffic to the target or have open connections to it."
+	case "Drift":
+		return "The load balancer was changed directly at the provider and could not be restored; see the message for the difference."
 	case "DuplicateAddress":
 		return "Another host on the network answers for the address; remove the address from that host, or from the AddressPool."
 	case "DuplicateName":
 		return "Two processes use the same proxy name; give each a unique --name."
 	case "EndpointAddressNotAssigned":
 		return "The published endpoint is not one of the LoadBalancer's addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the LoadBalancer."
+	case "EndpointConflict":
+		return "Two objects specify different endpoints for a Cluster, so the Cluster keeps its current endpoint. Make the endpoints match or, to change the Cluster's endpoint, set the Cluster annotation fairlead.dev/accept-endpoint to the new one."
+	case "EndpointIncomplete":
+		return "The endpoint has only a host or only a port. Set both or neither."
 	case "EndpointMismatch":
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
 	case "EndpointNotAllowed":
 		return "An EndpointSlice or a named host has an address that is not a Pod of the Service's namespace; remove it, or add the namespace to the Tenant's spec.externalEndpointNamespaces or spec.externalHostNamespaces, as the message says. With a tunnel, the namespace can also have used up its share of the aliases or ports."
+	case "EndpointNotPropagated":
+		return "The Cluster's endpoint has not been copied to the LoadBalancer yet; wait, or set the LoadBalancer's spec.endpoint."
 	case "ExternalPortRefused":
 		return "The external load balancer in front of the proxies did not accept a port; fix the cause in the message, or use another class. The manager retries."
 	case "ExternallyManaged":
@@ -103,6 +117,12 @@ func reasonText(reason string) string {
 		return "The firewall of a proxy host drops forwarded connections; check the targets' NetworkPolicies, then the firewall's forward chain."
 	case "ForwardingDisabled":
 		return "IP forwarding was turned off on a proxy host; set net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1."
+	case "Frozen":
+		return "The target is left unchanged, for example because its Machine or Cluster is paused. The message gives the cause."
+	case "HealthCheckFailed":
+		return "The target fails its health check. Check the server on the target, or fix spec.healthCheck."
+	case "HealthCheckPending":
+		return "No proxy has reported a health check result for the target yet."
 	case "HealthChecksSlowed":
 		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
 	case "HeartbeatsMissing":
@@ -123,6 +143,10 @@ func reasonText(reason string) string {
 		return "The hub was restored from a backup, so the proxy serves its last known configuration; no action is needed unless the message lists missing objects."
 	case "HubUnreachable":
 		return "The agent cannot reach the hub and keeps retrying; contact the hub administrator if this persists."
+	case "IDChanged":
+		return "The field spec.id was changed after the load balancer was created; revert it."
+	case "IDInUse":
+		return "Another provider object already manages the load balancer in spec.id; remove spec.id from one of the two objects."
 	case "IPAMAddressConflict":
 		return "An IPAM provider assigned an address that has another use in the hub; exclude the address from the provider's pool and delete the IPAddressClaim, or end the other use."
 	case "IPAMClaimLost":
@@ -131,6 +155,10 @@ func reasonText(reason string) string {
 		return "The address pool cannot get an address from its IPAM provider; the hub administrator finds the cause in the AddressPool's conditions. Allocation resumes automatically."
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
+	case "InfraEndpointMismatch":
+		return "The InfraCluster and the Cluster have different endpoints. Make them match."
+	case "InfraManagesEndpoint":
+		return "The InfraCluster creates its own endpoint. Disable that with the field named in the message."
 	case "IngressRejected":
 		return "The Ingress restricts access in a way that Fairlead cannot enforce, so it answers with status 503; correct or remove the annotation or path that the message names."
 	case "IngressesMissing":
@@ -143,20 +171,32 @@ func reasonText(reason string) string {
 		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
 	case "InvalidIngressClass":
 		return "The parameters of the IngressClass are missing, invalid or cannot be met, or exclude the namespace, so the Ingress serves no requests; correct the IngressClass or its IngressClassParameters."
+	case "LBMatchesConfig":
+		return "The external load balancer already exists, and its endpoint differs from the LoadBalancer's. Make them match."
+	case "LastActiveTarget":
+		return "The drain is postponed because this is the last active target."
 	case "LeaseExpired":
 		return "The proxy has stopped renewing its Lease; check that it is running and can reach the hub."
+	case "LeavingEtcd":
+		return "The target is drained because its control plane provider is removing the Machine from etcd."
+	case "LegacyEndpoint":
+		return "The endpoint comes from the InfraCluster, which is the legacy mechanism. Create a ClusterEndpoint with the same host and port."
 	case "LoadBalancerBypassed":
 		return "The Cluster got its endpoint from its InfraCluster or control plane object, and that endpoint does not lead to the LoadBalancer; follow the fix in the message."
 	case "LoadBalancersMissing":
 		return "LoadBalancers disappeared from a management cluster, but the agent did not see them being deleted; recreate the ones you need. The hub stops serving those that are still missing after 24 hours."
 	case "MachineClusterMismatch":
 		return "The selector matches Machines of another Cluster, which get no traffic; fix the selector or spec.clusterName."
+	case "MaxWaitExceeded":
+		return "The Machine's deletion was allowed to proceed because spec.machineHooks.maxWait elapsed before all proxies had drained the Machine's connections."
 	case "MemberMismatch":
 		return "A member's class, ports or rules differ from those of the MultiClusterService; see the message, and make them equal."
 	case "MemberNotFound":
 		return "Fairlead does not serve a member of a MultiClusterService; check that the object and its Tenant exist, and that the agent is running."
 	case "MemberRestricted":
 		return "A member refuses clients or requests that the MultiClusterService would send to it; see the message, and restrict the MultiClusterService in the same way."
+	case "MultipleLoadBalancers":
+		return "Several LoadBalancers refer to this provider object; create a separate provider object for each LoadBalancer."
 	case "NameConflict":
 		return "Another object in the hub has the name that the LoadBalancer needs; rename one of them."
 	case "NamespaceConflict":
@@ -165,6 +205,8 @@ func reasonText(reason string) string {
 		return "The namespace belongs to no Tenant and no address pool selects it; create a Tenant, or update a pool's spec.allowedConsumers."
 	case "NoActiveTargets":
 		return "No target accepts new connections; check the targets of the selected TargetGroups."
+	case "NoAddress":
+		return "The Machine or Node has no usable address. Check spec.addressTypes, or set the Machine annotation fairlead.dev/target-address."
 	case "NoBackend":
 		return "The Service has no address in status.loadBalancer for Fairlead to forward to; check the cluster's load balancer controller."
 	case "NoCertificate":
@@ -181,12 +223,16 @@ func reasonText(reason string) string {
 		return "No network interface of the proxy's host can announce an address; use addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's spec.proxy.announce."
 	case "NoInternalClass":
 		return "The Service requests an internal load balancer, but the tenant has no internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing class."
+	case "NoLoadBalancer":
+		return "No LoadBalancer in the namespace refers to this object; reference it in a LoadBalancer's spec.infrastructureRef."
 	case "NoMainIngress":
 		return "No Ingress has the host and path of a canary Ingress; create one in the same namespace, or list the canary's namespace in fairlead.dev/sharing-namespaces on the main Ingress."
 	case "NoNodePort":
 		return "A Service port has no nodePort; set one, or enable spec.allocateLoadBalancerNodePorts."
 	case "NoPorts":
 		return "The LoadBalancer has no ports; add one."
+	case "NoPrimary":
+		return "The Cluster has several ClusterEndpoints but no single primary. Set spec.primary on exactly one."
 	case "NoProxies":
 		return "The class's proxy pool has no running proxy; start one."
 	case "NoPublicAddress":
@@ -195,24 +241,36 @@ func reasonText(reason string) string {
 		return "The Service has no ready Pods; check its selector and the readiness of its Pods."
 	case "NoReturnPath":
 		return "A proxy preserves client addresses and receives no replies from the targets, or their replies do not reach clients; fix the return path that the message describes, or set the class's sourceIP to Masquerade."
+	case "NoTargetGroups":
+		return "The LoadBalancer selects no TargetGroup, so the external load balancer keeps its current targets; correct the selector, or create a TargetGroup."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodePortBypass":
 		return "A backend of a restricted Ingress or route has a node port, which checks neither authentication nor source ranges; use a ClusterIP Service with Pod targets or a tunnel, or admit only the proxies with a firewall rule."
 	case "NodesMissing":
 		return "Most Nodes disappeared, but the agent did not see them being deleted; check whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours."
+	case "NotAllowed":
+		return "The Tenant may not use its LoadBalancer, for example because it is suspended."
 	case "NotAnnounced":
 		return "No proxy announces the address, so clients cannot reach it; see the Announcing condition of the Proxies."
+	case "NotFound":
+		return "The load balancer in spec.id does not exist; correct spec.id, or clear the field to create a new load balancer."
 	case "NotInstalled":
 		return "The Machine, Cluster, ClusterEndpoint or IPAM API is missing or not readable; install Cluster API and Fairlead's CRDs, and grant the permissions that the message names."
+	case "NotPrimary":
+		return "The Cluster gets its endpoint from another object. No action is needed unless the Cluster should use this object's endpoint."
 	case "NotResolvable":
 		return "The endpoint's host does not resolve; create its DNS record, or see the message for why Fairlead has not published it."
 	case "NotServed":
 		return "No port is served, or a required IP family has no served port; see status.ports or the message for the cause and fix."
 	case "NotSupported":
 		return "The class does not support a field or port; remove that field or port, or use a class that supports it."
+	case "PartiallyHealthy":
+		return "Only some proxies report the target as healthy. Check that all proxies can reach it."
 	case "PartiallyServed":
 		return "Some ports are not served; see status.ports for the cause and fix."
+	case "Paused":
+		return "Reconciliation is paused; to resume, unpause the object named in the message."
 	case "PeerClaimIgnored":
 		return "Another proxy says that this one is fenced or outdated, but this proxy follows the hub; check that both get the hub's changes, and fence the other if it is compromised."
 	case "PeerConflict":
@@ -235,6 +293,8 @@ func reasonText(reason string) string {
 		return "A policy or annotation of another implementation restricts access to a Gateway or route, and Fairlead does not apply it; create a RoutePolicy with the same protection."
 	case "ProviderDegraded":
 		return "The load balancer is serving, but the provider reports a problem; see the message for the cause."
+	case "ProviderError":
+		return "A provider call failed and will be retried."
 	case "ProviderForbidden":
 		return "The manager lacks RBAC permissions for the provider's resources; add a ClusterRole with the label fairlead.dev/aggregate-to-manager."
 	case "ProviderNotInstalled":
@@ -247,6 +307,12 @@ func reasonText(reason string) string {
 		return "The API server rejected the provider object generated from the class's template; fix the template."
 	case "ProviderObjectNotFound":
 		return "The object in spec.infrastructureRef does not exist in the LoadBalancer's namespace; create it, or fix the reference."
+	case "ProviderPanicked":
+		return "A provider call panicked and will be retried; report the bug with the provider's logs."
+	case "ProviderRejected":
+		return "The provider rejected the request; fix the cause given in the message."
+	case "ProviderTimeout":
+		return "A provider call timed out; check the cloud or appliance API that the provider uses."
 	case "ProxyDraining":
 		return "The proxy hands its addresses to other proxies because spec.draining is set; run kubectl fairlead drain proxy --undo after the maintenance."
 	case "QuotaExceeded":
@@ -267,6 +333,12 @@ func reasonText(reason string) string {
 		return "The endpoint's host resolves to none of the LoadBalancer's addresses; correct its DNS record, or wait for the old record to expire."
 	case "Restoring":
 		return "Dynamic allocation and release are paused for the pool; set spec.restoring to false once all proxies and agents have reconnected."
+	case "Retained":
+		return "The external load balancer was not deleted because Fairlead did not create it; delete it manually if it is no longer needed."
+	case "RoleUnknown":
+		return "The provider lacks the permission to find out whether the LoadBalancer serves a Cluster's control plane; grant the permission named in the message, or set the LoadBalancer's spec.role."
+	case "ScalingDown":
+		return "The cluster autoscaler is about to delete the target's Node."
 	case "SecretNotAllowed":
 		return "The agent may not read the Secrets of that namespace; add it to the agent's --secret-namespaces, or use the default certificate of the class."
 	case "ServiceRejected":
@@ -281,6 +353,8 @@ func reasonText(reason string) string {
 		return "Pods or Nodes see the proxy's address, although the Service's traffic policy or session affinity relies on the client's; fix the cause in the message, or use the PROXY protocol."
 	case "SourcePortsExhausted":
 		return "A proxy has used up its source ports toward one target port; add targets, or lower the idle timeout."
+	case "SourceRangesNotApplied":
+		return "The provider has not confirmed the LoadBalancer's current spec.sourceRanges; fix the cause given in the message."
 	case "Starting":
 		return "The proxy has not applied the hub's configuration yet; wait."
 	case "Suspended":
@@ -307,10 +381,18 @@ func reasonText(reason string) string {
 		return "The agent's tunnel keys are invalid, in use, or change too often; check the agent's logs. The previous keys stay valid."
 	case "TunnelUnavailable":
 		return "The hub cannot provide its end of the tunnel; ask the hub administrator to correct what the message names."
+	case "UnexpectedTarget":
+		return "A target was added directly at the provider and is being removed; add targets through a TargetGroup instead."
+	case "Updating":
+		return "The target is drained because its Machine is being updated in place."
 	case "WaitingForAgent":
 		return "No agent has connected yet; start one with the Tenant's kubeconfig."
 	case "WaitingForConnectors":
 		return "The agent has published no tunnel keys; check its logs, and that the cluster was joined with --tunnel."
+	case "WaitingForDrain":
+		return "The target is draining; wait until it stops receiving new connections and its open connections close."
+	case "WaitingForHook":
+		return "The target will be added once its Machine has the hook that delays deletion until connections are drained."
 	case "WaitingForProvider":
 		return "The provider has not reported status for the current spec yet; wait, or check the provider's controller."
 	case "WaitingForProxies":
