@@ -75,7 +75,7 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 	return *w
 }
 
-// KeepTargets copies the target selector and target ports of the existing LoadBalancer l into w,
+// KeepTargets copies the selector, health check and target ports of the existing LoadBalancer l into w,
 // for use until new TargetGroups are ready. Only ports that both have are kept. If they share no
 // port, w is unchanged.
 func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
@@ -91,7 +91,8 @@ func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 		}
 		w.Spec.Forwarding = l.Spec.Forwarding
 	}
-	w.Spec.Selector, w.Spec.HealthCheck, w.Spec.Ports = l.Spec.Selector, l.Spec.HealthCheck, kept
+	w.Spec.Selector, w.Spec.Ports = l.Spec.Selector, kept
+	w.Spec.HealthCheck, w.Spec.FailOpen = l.Spec.HealthCheck, l.Spec.FailOpen
 }
 
 // followRenamedPorts returns a copy of the EndpointSlices with the current port names of s.

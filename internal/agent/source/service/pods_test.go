@@ -17,6 +17,19 @@ import (
 	"k8s.io/utils/ptr"
 )
 
+func TestKeptNodeTargetsStillFailClosed(t *testing.T) {
+	local := &clusterv1.LoadBalancer{Spec: plain(func(s *clusterv1.LoadBalancerSpec) {
+		s.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/healthz", Port: 32000}
+		s.FailOpen = ptr.To(false)
+	})}
+
+	want := service.BuildForPods(web(), "", nil, nil)
+	want.KeepTargets(local)
+	if ptr.Deref(want.Spec.FailOpen, true) {
+		t.Error("the LoadBalancer fails open, so Nodes without a Pod would get traffic")
+	}
+}
+
 func TestTargetType(t *testing.T) {
 	const pod, node = v1alpha1.TargetTypePod, v1alpha1.TargetTypeNodePort
 	with := func(value string) *v1.Service { return web(annotated(v1alpha1.AnnotationTargetType, value)) }
