@@ -54,7 +54,7 @@ func checksStage(o *inspect.Objects, g *v1alpha1.TargetGroup, i int) output.Stag
 	}
 	pools := inspect.ProxyPoolsFor(o, g)
 	if len(pools) == 0 {
-		r.State, r.Message = output.Skipped, "the target is not health checked, because no proxy serves a LoadBalancer that selects it"
+		r.State, r.Message = output.Skipped, "the target is not health checked, because no proxy serves a LoadBalancer or Route that selects it"
 		return r
 	}
 	unhealthy := map[string]bool{}

@@ -113,14 +113,25 @@ func SelectingLoadBalancers(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.Lo
 }
 
 // ProxyPoolsFor returns the sorted names of the proxy pools that run health checks on the targets
-// of g.
+// of g, because they serve a LoadBalancer or a Route that selects g.
 func ProxyPoolsFor(o *Objects, g *v1alpha1.TargetGroup) []string {
-	var out []string
+	var classes []*v1alpha1.LoadBalancerClass
 	for _, l := range SelectingLoadBalancers(o, g) {
-		if _, class := o.ClassOf(l); class != nil && class.Spec.Proxy != nil && !slices.Contains(out, class.Spec.Proxy.Pool) {
-			out = append(out, class.Spec.Proxy.Pool)
+		_, class := o.ClassOf(l)
+		classes = append(classes, class)
+	}
+	for _, r := range o.Routes {
+		if r.DeletionTimestamp == nil && RouteUses(r, g) {
+			classes = append(classes, o.RouteClass(r))
 		}
 	}
-	slices.Sort(out)
-	return out
+
+	var pools []string
+	for _, class := range classes {
+		if class != nil && class.Spec.Proxy != nil {
+			pools = append(pools, class.Spec.Proxy.Pool)
+		}
+	}
+	slices.Sort(pools)
+	return slices.Compact(pools)
 }
