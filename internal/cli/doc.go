@@ -9,9 +9,7 @@
 //	inspect.Objects ─▶ drain.Plan ───────────▶ drain.Result
 //	check.Facts ─────▶ check.Diagnose ───────▶ check.Report
 //
-// These functions share packages translate and ack with the manager and proxies, so they reach the
-// same conclusions. Lease expiry is the exception: a command cannot watch a Lease for 30 seconds,
+// These functions share packages translate and proxystate with the manager and proxies, so they reach
+// the same conclusions. Lease expiry is the exception: a command cannot watch a Lease for 30 seconds,
 // so it compares the renewal time with the hub's clock.
-//
-// Only drain, cleanup and the connectivity check modify objects.
 package cli

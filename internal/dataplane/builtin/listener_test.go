@@ -162,7 +162,7 @@ func TestCheckReportsUnsupportedFields(t *testing.T) {
 			front(10, v4, lb.UDP, func(f *lb.Frontend) { f.Pool = "keep" }),
 			front(11, v4, lb.TCP, func(f *lb.Frontend) { f.Forwarding = lb.ForwardProbeDirect }),
 			front(12, v4, lb.UDP, func(f *lb.Frontend) { f.Forwarding = lb.ForwardDirect }),
-			front(8, v4, lb.TCP, func(f *lb.Frontend) { f.IdleTimeout, f.AffinityTimeout = 1, 1 }),
+			front(8, v4, lb.TCP, func(f *lb.Frontend) { f.IdleTimeout = 1 }),
 		},
 	}
 	var got []string

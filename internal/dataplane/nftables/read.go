@@ -39,7 +39,6 @@ type kernelSocket struct {
 	comment                            string
 	counters                           counterElements
 	localNode                          netip.Addr
-	accepts                            uint64
 	buckets                            []bucket
 }
 
@@ -205,7 +204,7 @@ func (r *kernelState) familyRecorder(f *family, set *nft.Set) func(nft.Element) 
 	case f.frontends, f.restrictedFrontends:
 		return func(e nft.Element) {
 			withSocket(e, func(s *kernelSocket) {
-				s.mark, s.comment, s.accepts = markOf(e.Value), e.Comment, e.Packets
+				s.mark, s.comment = markOf(e.Value), e.Comment
 				s.inFrontends = s.inFrontends || set == f.frontends
 				s.inRestrictedFrontends = s.inRestrictedFrontends || set == f.restrictedFrontends
 			})

@@ -302,8 +302,8 @@ type Request struct {
 	// External is true if a provider serves the address, and ProxyPool is empty. Such an address is
 	// never shared, and cannot come from a pool that depends on proxies.
 	External bool
-	// OriginKind is the kind of the object that the LoadBalancer was created for, if any. It affects
-	// only the wording of messages.
+	// OriginKind is the kind of the object that the LoadBalancer was created for, if any. It selects
+	// the wording of messages, and only Services and Gateways may swap addresses.
 	OriginKind v1alpha1.OriginKind
 }
 

@@ -265,8 +265,6 @@ type Frontend struct {
 	ClientUnknown string
 	// AllowUnderscoresInHeaders is true if Mode is set, and Ingresses get header names with HyphenSubstitutes.
 	AllowUnderscoresInHeaders bool
-	// AffinityTimeout is how long a client sticks to its target if the Pool uses HashClientIP.
-	AffinityTimeout time.Duration
 	// IdleTimeout is how long a connection or UDP flow may be idle before it is closed. Zero means no
 	// limit for connections and the data plane's default for UDP flows.
 	IdleTimeout time.Duration

@@ -8,7 +8,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 		return f == o
 	}
 	return f.ID == o.ID && f.Name == o.Name && f.Mode == o.Mode && f.Pool == o.Pool && slices.Equal(f.Split, o.Split) && f.Class == o.Class &&
-		f.AffinityTimeout == o.AffinityTimeout && f.IdleTimeout == o.IdleTimeout && f.Shared == o.Shared &&
+		f.IdleTimeout == o.IdleTimeout && f.Shared == o.Shared &&
 		f.ClientUnknown == o.ClientUnknown && f.TunnelEntry == o.TunnelEntry &&
 		f.ProxyProtocol == o.ProxyProtocol && f.Forwarding == o.Forwarding && f.TrustedProxies.Equal(o.TrustedProxies) &&
 		f.AllowUnderscoresInHeaders == o.AllowUnderscoresInHeaders && f.NeedsSockets == o.NeedsSockets &&
