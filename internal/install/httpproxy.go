@@ -24,11 +24,16 @@ const noProxy = "none"
 // the result of serverRecord.
 const annotationServer = "fairlead.dev/server"
 
+// serverRecord returns the value of annotationServer. It includes the hub's UID, so that a cluster that
+// joins another hub does not keep the previous hub's address.
 func (h *Hub) serverRecord(server string) string { return h.UID + " " + server }
 
 // withAgentConnection returns a Hub whose Server and ProxyURL default to those of the cluster's installed agent, so
 // that joining again, as for an upgrade, needs neither --server nor --proxy-url. It does not change h, which
 // automatic joins share among clusters.
+//
+// It reuses the server only if rememberServer has recorded it: the user chose it with --server, for
+// this same hub, and the agent then connected. A mistyped address or that of another hub is not kept.
 func (h *Hub) withAgentConnection(ctx context.Context, cluster *Cluster) (*Hub, error) {
 	secret := &corev1.Secret{}
 	err := cluster.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: kubeconfigSecret}, secret)

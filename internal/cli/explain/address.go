@@ -330,7 +330,10 @@ func conflictEvidence(v *proxystate.Proxy, a netip.Addr, entry *v1alpha1.Address
 }
 
 // claimEvidence lists the LoadBalancers for which proxy v still serves address a although the hub
-// has no record of that allocation, for example after a restore.
+// has no record of that allocation, for example after a restore. The proxy reports each as a claim,
+// which names the missing Address object. That name stands for an IP address, one of its ports, or
+// a port on all hosts of a proxy pool (ipam.Key.Hosts). The last kind matches if a is one of the
+// proxy's own addresses.
 func claimEvidence(v *proxystate.Proxy, a netip.Addr) []output.Evidence {
 	var out []output.Evidence
 	add := func(namespace string, s v1alpha1.AddressClaim) {
@@ -342,6 +345,7 @@ func claimEvidence(v *proxystate.Proxy, a netip.Addr) []output.Evidence {
 		for _, s := range v.Reports[namespace].AddressClaims {
 			add(namespace, s)
 		}
+		// Claims for namespaces that the hub has lost are in the report of the system namespace.
 		if namespace != v1alpha1.SystemNamespace {
 			continue
 		}

@@ -54,7 +54,10 @@ func SnapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 	return config.Tenants[lb.TenantID(l.Namespace)]
 }
 
-// SnapshotTargets returns the targets of all frontends in s.
+// SnapshotTargets returns the targets of all frontends in s, and visits a group that several ports
+// share only once. With the result of SnapshotOf, these are the targets of one LoadBalancer:
+// EvaluateTargets adds their health, and "fairlead explain" reports if there are none. Targets with
+// a DNS name are in s.Unresolved instead.
 func SnapshotTargets(s *lb.Snapshot) []lb.Target {
 	var out []lb.Target
 	seen := map[lb.GroupID]bool{}

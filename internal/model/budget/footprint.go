@@ -137,7 +137,8 @@ type hostFootprint struct {
 type measurer struct {
 	expressions   map[string]expression
 	analyzedBytes int64
-	// guardSteps bounds the analysis of guards, most of which are never needed.
+	// guardSteps bounds the analysis of guards, most of which are never needed. derivedBytes bounds the
+	// size of the expressions that are generated for them.
 	guardSteps   int
 	derivedBytes int
 	// spellings holds the results of spellingExpression.
@@ -166,7 +167,8 @@ func newMeasurer() *measurer {
 func measure(route *lb.Route, ports Ports) *footprint { return newMeasurer().route(route, ports) }
 
 // route estimates what one Route costs Envoy on its own. Backends and listeners have a fixed cost. Rules are
-// recorded by host, so that the tracker can add what hosts inherit from other Routes.
+// recorded by host, so that the tracker can add what hosts inherit from other Routes. So is the cost
+// of listeners that decrypt TLS without parsing HTTP (terminations), which depends on other Routes too.
 func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 	f := &footprint{hosts: map[hostKey]*hostFootprint{}, fixedBytes: countersBytes, terminations: terminationsOf(route, ports)}
 
@@ -203,6 +205,8 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 		host, rules := m.addHost(f, route, v, ports)
 		onListener[at] = onListener[at].plus(rules)
 
+		// An Ingress's rules without a hostname serve the names that no Route lists. Named hosts do not
+		// inherit them, so they have their own total.
 		total := &host.rules
 		if at == (listenerHost{}) {
 			total = &host.unlisted
@@ -213,6 +217,8 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 		total.guards.time = max(total.guards.time, onListener[at].guards.time)
 	}
 
+	// Envoy does not serve the hosts that are not delegated to the tenant. Their aliases, such as
+	// generated hostnames, still need rules that refuse the restricted paths (denials).
 	for i := range route.Unserved {
 		v := &route.Unserved[i]
 		all, _ := ports.copies(v.Listener)
@@ -222,11 +228,15 @@ func (m *measurer) route(route *lb.Route, ports Ports) *footprint {
 		f.fixedBytes += nameBytes(v.Name) + int64(len(v.Rules))*itemBytes
 	}
 
+	// Each name of another tenant that the Route's wildcards must not match needs an empty host.
 	all, tls := ports.copies(lb.ListenerID{})
 	for _, name := range route.Reserved {
 		f.reserved = append(f.reserved, reservation{hostKey: keyOf(route, name), bytes: all*hostBytes + tls*tlsHostBytes})
 	}
 	m.addUnlisted(f, route, ports)
+
+	// Analyzing regular expressions costs the proxy itself processor time, which is also limited for
+	// each tenant.
 	f.work = m.analyzedBytes + int64(m.guardSteps+m.derivedBytes*deriveSteps)
 	return f
 }

@@ -219,7 +219,8 @@ func (m *hostMerger) addVirtualHost(tenant TenantID, route string, v *VirtualHos
 	}
 }
 
-// reserve adds empty hosts, which keep a wildcard from matching another tenant's names.
+// reserve adds a placeholder host, without rules or a tenant, for each name that belongs to another
+// tenant and that no Route serves. A Route's wildcard would otherwise get the requests for that name.
 func (m *hostMerger) reserve(names []string) {
 	if len(m.listeners) > 0 { // The Routes of other tenants are not served on this port.
 		return
@@ -235,6 +236,8 @@ func (m *hostMerger) reserve(names []string) {
 // TLS settings and the rules that it inherits from wildcards. Data planes do not fall through from one host to
 // another, so each host needs its own copy of those rules.
 func (m *hostMerger) complete(declared *Host) *Host {
+	// lineage is the host, followed by the wildcards that cover it. An alias, such as a generated
+	// hostname, also gets rules that refuse the requests which its original host restricts.
 	lineage := m.withInheritedDenials(m.lineage(declared))
 	h := &Host{Name: declared.Name, Depth: declared.Depth, Tenant: declared.Tenant, Listener: declared.Listener}
 	switch {
@@ -252,12 +255,16 @@ func (m *hostMerger) complete(declared *Host) *Host {
 		if declared.ClientAuth.Usable() {
 			h.ClientAuth = declared.ClientAuth
 		} else {
+			// Without client certificates, the host can also be served on a TLS connection that was opened
+			// for another host of the tenant. That excludes the empty placeholders from reserve.
 			h.SharesConnections = h.Tenant != "" // A reserved name has no tenant.
 		}
 		m.applyTLSPolicy(h, declared.TLS)
 	}
 
 	h.Block = inheritBlock(lineage)
+	// Requests that match no rule appear in the metrics and logs of PrimaryRoute. A host with rules of
+	// several Routes has none, because a user may be allowed to see only one of them.
 	if !slices.ContainsFunc(h.Rules, func(r *Rule) bool { return r.Route != declared.PrimaryRoute }) {
 		h.PrimaryRoute = declared.PrimaryRoute
 	}

@@ -17,7 +17,8 @@ type LimitedPath struct {
 	Spellings string
 	// words occur in every spelling in this order, if case is ignored.
 	words []string
-	// plain is true if the rule itself matches each of its spellings that isPlainPath.
+	// plain is true if the rule itself matches each of its spellings that isPlainPath. A request with
+	// such a path then cannot avoid the rule by its spelling.
 	plain bool
 }
 
@@ -25,7 +26,11 @@ type LimitedPath struct {
 var plainExpression = regexp.MustCompile(`^\(\?i\)[(?:^]*/[^/%\\-]*$`)
 
 // LimitedPath returns a description of the other spellings of r's path, so that a request for /LOGIN can count
-// toward the client limits of /login. It returns nil if r has no limits, or takes only a share of its requests.
+// toward the client limits of /login. It returns nil if r has no limits. It also returns nil for a canary
+// or a rule for a percentage of the requests, because clients can reach the path without that rule anyway.
+//
+// Matching Spellings for each request is expensive, so the result also has words and plain, with which
+// SimilarPaths rules out most requests by comparing strings.
 func (r *Rule) LimitedPath() *LimitedPath {
 	if r.ClientLimits == nil || !needsSpellingGuards(r) {
 		return nil
@@ -67,7 +72,8 @@ func SimilarPaths(paths []*LimitedPath, limits *ClientLimits, method, path strin
 // MatchesMethod reports whether m selects requests with the method.
 func (m *Match) MatchesMethod(method string) bool { return m.Method == "" || m.Method == method }
 
-// isPlainPath reports whether a path has nothing in which spellings can differ.
+// isPlainPath reports whether a path has nothing that a backend might normalize: no upper case, percent
+// escape, semicolon, backslash, or repeated or final slash.
 func isPlainPath(path string) bool {
 	varies := func(c rune) bool { return 'A' <= c && c <= 'Z' || c == '%' || c == ';' || c == '\\' }
 	hasEmptySegment := strings.Contains(path, "//") || path != "/" && strings.HasSuffix(path, "/")

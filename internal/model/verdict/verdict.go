@@ -95,7 +95,10 @@ type Finding struct {
 	OfHost bool
 }
 
-// ToStatus returns a Proxy's status.impairedAddresses, for the addresses that include accepts.
+// ToStatus returns a Proxy's status.impairedAddresses, for the addresses that include accepts. The
+// caller selects those behind an external load balancer. A proxy cannot yield such an address to a
+// peer by itself, so it publishes its faults, and the external load balancer is pointed at the
+// proxies that serve the address best. Margin says how much better a peer must be.
 func ToStatus(findings map[netip.Addr]Finding, include func(netip.Addr) bool) []v1alpha1.ImpairedAddress {
 	const maxCauses, maxCauseLength = 10, 1000
 

@@ -120,8 +120,12 @@ func showsOtherAddresses(ing *networkingv1.Ingress, route *v1alpha1.Route) bool 
 	return len(route.Status.Addresses) > 0 && !slices.Equal(shownAddresses(ing), route.Status.Addresses)
 }
 
-// Decide tells the sync loop what to do with ing: sync it if it has one of the agent's IngressClasses, and release
-// its Route if it no longer has one or is being deleted. It skips ing if the classes cannot be read.
+// Decide tells the sync loop what to do with ing:
+//   - Skip if the IngressClasses cannot be read.
+//   - Sync if it has one of the agent's classes. For classes.of, an Ingress being deleted has none.
+//   - Release if the agent served it before. The loop deletes its Route and removes the finalizer.
+//   - Prune otherwise. The loop leaves ing alone, and deletes only the TargetGroups that an
+//     interrupted sync may have left in the hub.
 func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) syncer.Action {
 	// The cache has synced, so this does not block.
 	classes, err := r.ingressClasses(context.Background())
@@ -137,6 +141,8 @@ func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) synce
 	}
 }
 
+// Dependencies returns the hub's TargetGroups for the Pods behind an Ingress, so that the sync loop
+// can delete those that are no longer needed.
 func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) ([]client.Object, error) {
 	groups, err := r.podGroups(ctx, key)
 	if err != nil {
@@ -157,6 +163,7 @@ func (r *adapter) AddFinalizer(ctx context.Context, ing *networkingv1.Ingress, _
 	return r.recordPatch(patchFinalizer(ctx, r.Tenant, ing, addFinalizer))
 }
 
+// ClearStatus does nothing, because Prepare withdraws the addresses.
 func (*adapter) ClearStatus(context.Context, *networkingv1.Ingress) error { return nil }
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress) error {

@@ -80,7 +80,8 @@ func (w *waitingRoom) enter(ctx context.Context, size int) (_ context.Context, l
 	}, nil
 }
 
-// timeBudget bounds the processor time for one kind of a tenant's work.
+// timeBudget bounds the processor time that the proxy spends on one kind of work for a tenant: hashing
+// passwords, or matching paths. It is unrelated to package budget, which limits Envoy's configuration.
 type timeBudget struct {
 	// turn has an element while a request uses the budget. Only that request may call wait and charge.
 	turn chan struct{}
@@ -128,8 +129,10 @@ func (b *timeBudget) takeTurn(ctx context.Context) (release func(), ok bool) {
 	return release, true
 }
 
-// joinQueues counts a request in the queues of its Route and its client, and returns their semaphores for takeTurn to
-// acquire. leaveQueues undoes it.
+// joinQueues adds a request to the queues of its Route and its client, and returns their semaphores
+// for takeTurn to acquire. A tenant's requests hash passwords or match paths one at a time, in turns.
+// Each queue lets only one request compete for the next turn, so a flood from one client or for one
+// Route cannot starve the others. The caller must call leaveQueues afterward.
 func (b *timeBudget) joinQueues(path []user) (heads []chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -143,6 +146,7 @@ func (b *timeBudget) joinQueues(path []user) (heads []chan struct{}) {
 	return heads
 }
 
+// leaveQueues undoes joinQueues. It deletes empty queues, so that past clients take no memory.
 func (b *timeBudget) leaveQueues(path []user) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -170,7 +174,8 @@ func (b *timeBudget) wait(ctx context.Context) bool {
 	}
 }
 
-// charge pays for the work since start.
+// charge records the processor time used since start, which can make wait delay the tenant's next
+// request. Idle time offsets it, up to budgetWindow.
 func (b *timeBudget) charge(start time.Time) {
 	b.notBefore = later(b.notBefore, start.Add(-budgetWindow)).Add(budgetShare * time.Since(start))
 }

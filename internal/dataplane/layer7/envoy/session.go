@@ -50,7 +50,8 @@ type session struct {
 	// updating is held during sync.
 	updating sync.Mutex
 
-	// These are written under Server.mu. Until Envoy's phase is known, it counts as serving.
+	// These are written under Server.mu. Until Envoy's phase is known, it counts as serving. completed
+	// is nil until the session's first update has finished.
 	phase     phase
 	completed *update
 	problems  []lb.Problem
@@ -390,13 +391,18 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 	if err := xds.settle(ctx); err != nil {
 		return err
 	}
-	// A listener does not wait for a chain that one of its draining versions has had.
+	// Envoy normally holds a changed listener back until it has its filter chains (the TLS settings of
+	// its hosts). It does not wait for a chain that a draining version of the listener has requested,
+	// so send those chains before the listener.
 	if err := s.sendRequestedChains(ctx); err != nil {
 		return err
 	}
 
-	// An empty response lets a new Envoy start its workers. Until they run, it cannot free any secretLoader.
+	// A new Envoy starts its worker threads only after a first listener response, even an empty one. It
+	// needs them to free the temporary clusters that load certificates (see sendChains).
 	xds.ensureFirstResponse(xds.listeners)
+	// An Envoy that a Supervisor has just started may be replacing one that still serves. It must not
+	// take that one's plain HTTP clients during the slow loading of certificates.
 	if s.supervised && s.completed == nil && len(xds.listeners.held) == 0 {
 		if err := s.startTLSListeners(ctx); err != nil {
 			return err

@@ -103,8 +103,11 @@ func (p *planner) certificateProblem(ctx context.Context, zone *v1alpha1.DNSZone
 	return p.outdatedMachinesProblem(ctx, record)
 }
 
-// applyCertificate creates or updates the Certificate for a DNSRecord, and returns its status. The DNSRecord
-// is the owner, so the Certificate survives when the name moves to another LoadBalancer.
+// applyCertificate creates or updates the cert-manager Certificate for a DNSRecord, and returns its
+// status. Only a LoadBalancer's alternate endpoints get one, typically a second name for a cluster's
+// API server. Fairlead does not serve the certificate: the user passes its Secret to the control plane
+// Machines. The DNSRecord is the owner, so the Certificate survives when the name moves to another
+// LoadBalancer.
 func (p *planner) applyCertificate(ctx context.Context, zone *v1alpha1.DNSZone, record *v1alpha1.DNSRecord) (certificateStatus, error) {
 	issuer := zone.Spec.CertificateIssuer
 	kind := schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}

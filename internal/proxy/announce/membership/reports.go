@@ -52,8 +52,11 @@ type report struct {
 	Reserved bool
 }
 
+// isCandidate reports whether the proxy is willing to own the address, and so to announce it.
 func (r report) isCandidate() bool { return r.Stance == serving || r.Stance == offering }
 
+// hash returns the report's part of reportList.digest. Peers compare digests, so all versions must
+// compute the same value.
 func (r report) hash() uint64 {
 	fields := uint64(r.Stance)<<32 | uint64(r.Faults)<<16 | uint64(r.Margin)<<8
 	if r.Reserved {
@@ -69,6 +72,10 @@ type reportList struct {
 	digest, ownership uint64
 }
 
+// newReportList wraps what one proxy tells its peers about its faulty, offered and yielded addresses,
+// and computes two checksums. Heartbeats carry digest, so that a proxy resends its reports only to
+// peers whose copy differs. ownership stays local, and covers only the addresses that the proxy
+// declines to announce, so that a mere change in fault counts does not recompute who owns each address.
 func newReportList(sorted []report) reportList {
 	list := reportList{reports: sorted}
 	for _, r := range sorted {
