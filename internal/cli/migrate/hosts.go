@@ -33,12 +33,15 @@ type candidate struct {
 	services sets.Set[string]
 	// authHost is the host in auth-url, or "".
 	authHost string
-	// selectsClients disregards the class. restricts is as in Move.
+	// selectsClients is true if the Ingress refuses some clients even without its class's settings. restricts is
+	// as in Move.
 	selectsClients, restricts bool
 }
 
 // newCandidate prepares an Ingress for the migration check. It applies the default annotations of the planned class,
-// and indexes the Ingress's hosts, paths and backend Services.
+// and collects what the later steps need. Each of the hosts gets a verdict. The locations (host and path) let mainOf
+// pair a canary with its main Ingress. The backend Services are checked for problems, such as a node port that would
+// bypass the Ingress's restrictions.
 func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
 	c := &candidate{
 		ing:       ingressnginx.WithDefaults(ing, class.spec),
@@ -73,7 +76,8 @@ func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
 		c.services.Insert(backend.Service.Name)
 	}
 	if len(c.locations) > 1 {
-		c.locations.Delete(unlistedHosts) // Unrelated Ingresses may both have a default backend.
+		// Unrelated Ingresses may both have a default backend, so it pairs only those without paths.
+		c.locations.Delete(unlistedHosts)
 	}
 	return c
 }
@@ -93,6 +97,7 @@ func annotation(ing *networkingv1.Ingress, name string) string {
 	return strings.TrimSpace(ing.Annotations[nginxPrefix+name])
 }
 
+// sharesWith reports whether c lets the Ingresses of another namespace use its hosts.
 func (c *candidate) sharesWith(namespace string) bool {
 	return listsNamespace(commalist.Split(c.ing.Annotations[v1alpha1.AnnotationSharingNamespaces]), namespace)
 }
@@ -243,6 +248,7 @@ func (h *hostCheck) selectsClientsItself(c *candidate) bool {
 	return ingressnginx.PreviewIngress(main.original, nil, h.neighbors[c.class], grants).SelectsClients
 }
 
+// denyHost blocks the migration of a host whose requests Fairlead would all refuse because of Ingress c.
 func (h *hostCheck) denyHost(c *candidate, host string) {
 	h.result(c, cmp.Or(host, unlistedHosts)).add(c.finding(Blocked, "It would make Fairlead refuse all requests for this host"))
 }

@@ -16,7 +16,11 @@ func (d *Dataplane) publicSocket(l *listener) lb.Socket {
 	return public
 }
 
-// open reserves a port for the listener, and starts accepting clients there.
+// open reserves a private port for the listener, and starts accepting clients there. nftables redirects the
+// load balancer's port to it after the next Ports.Sync.
+//
+// A removed UDP listener keeps its socket until its flows end. If the same listener is added again meanwhile,
+// open asks for that socket's port, so that the new listener can take over the socket and its flows.
 func (d *Dataplane) open(l *listener, tenant lb.TenantID) error {
 	var drainingPort uint16
 	if u := d.drainingUDP[l.socket]; u != nil && !u.isClosed() {
@@ -38,6 +42,7 @@ func (d *Dataplane) open(l *listener, tenant lb.TenantID) error {
 	return err
 }
 
+// bindElsewhere binds the listener to a new private port, because another program has taken the reserved one.
 func (d *Dataplane) bindElsewhere(l *listener, public lb.Socket) error {
 	address, err := d.opts.Ports.Move(public)
 	if err != nil {
@@ -46,13 +51,16 @@ func (d *Dataplane) bindElsewhere(l *listener, public lb.Socket) error {
 	return d.bind(l, address)
 }
 
-// releasePort does nothing for a listener that never opened, because another one may have its port.
+// releasePort ends the reservation of a listener's port, so that the next Ports.Sync removes its redirect. It
+// does nothing for a listener that never opened, because another one may have its port.
 func (d *Dataplane) releasePort(l *listener) {
 	if l.isOpen() {
 		d.opts.Ports.Release(d.publicSocket(l))
 	}
 }
 
+// releasePorts removes the redirects of all listeners. Close calls it last, because UDP flows need their
+// redirects until they end.
 func (d *Dataplane) releasePorts() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,6 +72,8 @@ func (d *Dataplane) releasePorts() {
 	}
 }
 
+// redirectProblem returns the problem to report for a frontend whose listener is open, but gets no clients
+// because the redirect to its private port is missing.
 func redirectProblem(id lb.FrontendID, err error) lb.Problem {
 	public := netip.AddrPortFrom(id.Address, id.Port)
 	message := fmt.Sprintf("the proxy failed to redirect %s to its listener and will retry: %v", public, err)

@@ -35,13 +35,15 @@ type demand struct {
 	minInterval time.Duration
 }
 
-// fit limits d to the part of limit that other leaves unused, but at least half.
+// fit sets d.minInterval if d's probes need more than their share of a tenant's limit on checks per second.
+// Their share is what the tenant's other probes leave unused, but at least half.
 func (d *demand) fit(limit float64, other demand) {
 	if share := max(limit/2, limit-other.perSecond); d.perSecond > share {
 		d.minInterval = time.Duration(float64(d.probes) / share * float64(time.Second))
 	}
 }
 
+// demand returns the part of the tenant's budget that s counts against.
 func (s *state) demand() *demand {
 	if s.address.primary == s {
 		return &s.budget.primary
@@ -52,6 +54,7 @@ func (s *state) demand() *demand {
 // interval returns the time between periodic checks that the tenant's budget allows.
 func (s *state) interval() time.Duration { return max(s.Check.Interval, s.demand().minInterval) }
 
+// byPort orders the probes of one address. The first becomes its primary probe.
 func byPort(a, b *state) int {
 	if a.Check.Port != b.Check.Port {
 		return cmp.Compare(a.Check.Port, b.Check.Port)
@@ -94,6 +97,10 @@ func (c *Checker) resetBudget(id lb.TenantID, now time.Time) *budget {
 
 // applyBudgets slows the probes of each tenant that needs more checks per second than its limit allows, and records
 // them for Slowed. If too many probes were added to start at once, it spreads their first checks over time.
+//
+// The probe with the lowest port at each address is primary, and the others are secondary. On a node, the primary
+// probe is the kube-proxy check that Services share. Each of the two sets gets half of the limit, plus what the other
+// leaves unused. A tenant with many checks for single Services therefore still notices a dead node quickly.
 func (c *Checker) applyBudgets(added []*state, now time.Time) {
 	for _, s := range c.probes {
 		if p := s.address.primary; p == nil || p.removed || p.address != s.address || byPort(s, p) < 0 {
@@ -127,7 +134,7 @@ func (c *Checker) applyBudgets(added []*state, now time.Time) {
 			}
 			c.slowed[s.owner][s.Check] = true
 		}
-		if s.idle() && s.next.Sub(now) > 2*interval { // The probe was slowed more before.
+		if s.idle() && s.next.Sub(now) > 2*interval { // It was scheduled with a longer interval.
 			c.reschedule(s, now.Add(backoff.Jitter(interval, 0, 1)))
 		}
 	}
@@ -139,7 +146,8 @@ func (c *Checker) applyBudgets(added []*state, now time.Time) {
 	}
 }
 
-// expedite moves the next check of s forward to at, if the tenant's budget allows it.
+// expedite moves the next check of s forward to at, if the tenant's budget allows it. Callers use it when the
+// target's health may have changed, for example because a client's connection failed.
 func (c *Checker) expedite(s *state, at, now time.Time) {
 	if s.idle() && at.Before(s.next) && s.budget.early.AllowN(now, 1) {
 		c.reschedule(s, at)
@@ -163,6 +171,7 @@ func (s *state) chargeFallback(now time.Time) {
 	s.setNext(s.next)
 }
 
+// setNext sets the time of the next check, but keeps any delay that chargeFallback has imposed.
 func (s *state) setNext(at time.Time) {
 	s.next = at
 	if at.Before(s.notBefore) {

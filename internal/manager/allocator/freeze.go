@@ -35,7 +35,9 @@ func (k *Allocator) PoolsServedBy(proxyPool string) []string {
 	return k.allocations.PoolsServedBy(proxyPool)
 }
 
-// updateFrozen recomputes the pools in which allocation is paused. The caller must hold k.mu.
+// updateFrozen recomputes the pools in which allocation is paused. If there are any, it makes
+// ProxiesChanged retry the queued requests, because a proxy's report can end the pause. The caller must
+// hold k.mu.
 func (k *Allocator) updateFrozen() {
 	f := k.frozen()
 	k.awaitingProxies = k.awaitingProxies || len(f) > 0
@@ -95,7 +97,11 @@ func (k *Allocator) poolsFor(proxyPool string) []string {
 }
 
 // IsForeign reports whether a proxy claims an address of an AddressPool that its proxy pool does not serve.
-// Such a claim must not be adopted, or a proxy could take over the addresses of other proxy pools.
+// After a hub restore, the manager recreates Addresses from the proxies' claims. It must skip such a claim,
+// or a proxy could take over the addresses of other proxy pools.
+//
+// A claim can also be for a port on the hosts' own IP addresses. c.Key.Hosts then names the proxy pool that
+// runs on those hosts, and only that pool may claim the port.
 func (k *Allocator) IsForeign(c ipam.Claim) bool {
 	if c.Key.Hosts != "" {
 		return c.Key.Hosts != c.ProxyPool

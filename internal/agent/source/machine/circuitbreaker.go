@@ -23,7 +23,10 @@ type circuitBreaker struct {
 
 func newCircuitBreaker() *circuitBreaker { return &circuitBreaker{now: time.Now} }
 
-// allow reports whether a request may be sent. If so, the caller must call record afterward.
+// allow reports whether VerifyStatus may send a request to the hub. If so, it must call record
+// afterward. VerifyStatus runs in a controller of the management cluster, whose workers would
+// otherwise each wait for a timeout while the hub is unresponsive. After a timeout, allow refuses
+// all requests for breakerCooldown, and then permits one trial request at a time.
 func (s *circuitBreaker) allow() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -37,7 +40,8 @@ func (s *circuitBreaker) allow() bool {
 	return true
 }
 
-// record updates the breaker after a request. ctxErr is the error of the request's context.
+// record updates the breaker after a request to the hub. ctxErr is the error of the request's
+// context. Only a timeout blocks further requests, because a quick failure does not hold up a worker.
 func (s *circuitBreaker) record(ctxErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -105,6 +105,8 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 	return w
 }
 
+// setOptions sets how the LoadBalancer treats connections, from the Service's spec and annotations.
+// It also removes what exceeds the API's limits, because the hub would reject the whole object.
 func (w *Desired) setOptions(s *v1.Service) {
 	w.setAffinity(s)
 	w.setProbes(s)
@@ -116,6 +118,9 @@ func (w *Desired) setOptions(s *v1.Service) {
 	w.setProxyProtocolPorts(s)
 }
 
+// setProbes copies the annotation that turns probes off to the LoadBalancer, where the proxies read
+// it. A probe is a TCP handshake with which a proxy tests whether it can reach the Service's own
+// port. Health checks of other ports, such as kube-proxy's, continue without probes.
 func (w *Desired) setProbes(s *v1.Service) {
 	switch value := s.Annotations[v1alpha1.AnnotationProbes]; value {
 	case "", "true":
@@ -149,6 +154,8 @@ func (w *Desired) setTrafficDistribution(s *v1.Service) {
 	}
 }
 
+// setPorts forwards each port of the Service to its node port. A port without a node port is left
+// out and reported, so that the others still work.
 func (w *Desired) setPorts(s *v1.Service) {
 	for i, p := range s.Spec.Ports {
 		protocol := p.Protocol
@@ -191,6 +198,8 @@ func (w *Desired) setHealthCheck(s *v1.Service) {
 	w.reject("spec.externalTrafficPolicy", "a NodePort Service with policy Local needs a TCP port, which health checks use to find the Nodes that run its Pods; set the policy to Cluster, or set spec.type to LoadBalancer")
 }
 
+// validateExpose rejects the Service if annotation is neither a boolean nor a class. annotation is
+// expose-nodeport or expose-loadbalancer, with which a Service asks Fairlead for a load balancer.
 func (w *Desired) validateExpose(s *v1.Service, annotation string) {
 	text := s.Annotations[annotation]
 	if yes, class := serviceclaim.ParseExpose(text); yes == nil && class == "" {
@@ -223,6 +232,8 @@ func (w *Desired) timeout(s *v1.Service, annotation string) *metav1.Duration {
 	return &metav1.Duration{Duration: d}
 }
 
+// setSourceRanges copies the client ranges that the Service allows. An invalid range disables all
+// ports, because ignoring it could admit clients that the user meant to exclude.
 func (w *Desired) setSourceRanges(s *v1.Service) {
 	ranges, err := helpers.GetLoadBalancerSourceRanges(s)
 	if err != nil {
@@ -236,6 +247,8 @@ func (w *Desired) setSourceRanges(s *v1.Service) {
 	w.Spec.SourceRanges = named
 }
 
+// setProxyProtocol sets the version of the PROXY protocol header, which tells the Pods the client's
+// address. An unknown version disables all ports.
 func (w *Desired) setProxyProtocol(s *v1.Service) {
 	switch text := strings.TrimSpace(s.Annotations[v1alpha1.AnnotationProxyProtocol]); strings.ToUpper(text) {
 	case "":

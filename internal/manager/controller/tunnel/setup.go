@@ -71,11 +71,15 @@ func NewMetric() *prometheus.GaugeVec {
 	}, []string{"tenant"})
 }
 
+// hasTunnel reports whether a Tenant wants a tunnel, or still has one in its status that must be removed.
 func hasTunnel(o client.Object) bool {
 	t := o.(*v1alpha1.Tenant)
 	return t.Spec.Tunnel || t.Status.Tunnel != nil || connectedCondition(t) != nil
 }
 
+// setupTenants adds the controller for the tenants' ends of the tunnels. It writes a Tenant's block of aliases
+// and its connectors' public keys to status.tunnel, where the proxies read them. The agent publishes those keys
+// in its Lease. The controller also sets the condition TunnelConnected from the proxies' reports.
 func (c Controllers) setupTenants(m *setup.Manager) error {
 	r := &tenantReconciler{
 		Controllers: c,
@@ -102,10 +106,14 @@ func (c Controllers) setupTenants(m *setup.Manager) error {
 		m.Kind(&clusterv1.LoadBalancer{}, owner, setup.ContentChanged),
 		m.Kind(&v1alpha1.Route{}, owner, setup.ContentChanged),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, all),
+		// This delivers the requests in r.queue, and delays the worker until the manager has loaded its state.
 		m.Barrier(&r.queue, nil),
 	)
 }
 
+// setupPools adds the controller for the proxies' ends of the tunnels. It writes the proxies' keys and endpoints
+// to each class's status.tunnel, which tells connectors where to connect. It also maintains the entries: the
+// LoadBalancers through which connectors reach the proxies of a pool.
 func (c Controllers) setupPools(m *setup.Manager) error {
 	r := &poolReconciler{Controllers: c, client: m.Client, reader: m.GetAPIReader()}
 
@@ -125,11 +133,13 @@ func (c Controllers) setupPools(m *setup.Manager) error {
 		m.Kind(&v1alpha1.Proxy{}, all, peerChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, all, isEntry),
 		m.Kind(&v1alpha1.TargetGroup{}, all, isEntry, setup.ContentChanged),
+		// This only delays the worker until the manager has loaded its state.
 		m.Barrier(&kube.Queue{}, nil),
 	)
 }
 
-// addressPoolChanged also accepts the status update after a change, because NATOf may lag until then.
+// addressPoolChanged reports whether an update of an AddressPool may change the public addresses at which
+// connectors reach the proxies. It also accepts the status update after a change, because NATOf may lag until then.
 func addressPoolChanged(e event.UpdateEvent) bool {
 	before, after := e.ObjectOld.(*v1alpha1.AddressPool), e.ObjectNew.(*v1alpha1.AddressPool)
 	return setup.ContentChanged.Update(e) || before.Status.ObservedGeneration != after.Status.ObservedGeneration
