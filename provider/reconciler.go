@@ -90,6 +90,9 @@ func (a *failedUpdate) recordFailure(u requeueMode, key string, o Options) reque
 	return u
 }
 
+// record returns the in-memory state that is kept between reconciles of a provider object, such as its
+// backoff. An object that was recreated under the same name starts with new state. An empty uid means that the
+// object is gone: record then drops its state and returns nil.
 func (r *reconciler) record(key types.NamespacedName, uid types.UID) *record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,6 +179,9 @@ const (
 	requeueBackoff                    // Requeue with exponential backoff.
 )
 
+// requeueAfter returns the delay before the next reconcile, or 0 for none, and updates the counters behind it.
+// Polling slows down while the status is unchanged. For a load balancer without pending changes,
+// Options.Budget can postpone the periodic resync to limit the rate of calls to the provider's API.
 func (p *scope) requeueAfter(u requeueMode, changed bool) time.Duration {
 	switch u {
 	case requeueNever:

@@ -136,6 +136,8 @@ var quotaChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	return ok && ok2 && (before.Status.OverQuota != after.Status.OverQuota || !slices.Equal(before.Status.WithinQuota, after.Status.WithinQuota))
 }}
 
+// watch registers the controller for the provider's kind, with watches on the objects that decide its desired
+// state. requeue delivers an object whose provider call has returned after its timeout.
 func (r *reconciler) watch(mgr manager.Manager, requeue chan event.GenericEvent) error {
 	b := builder.ControllerManagedBy(mgr).Named(strings.ToLower(r.kind.Kind)).
 		For(r.Kind, builder.WithPredicates(specOrMetadataChanged)).
@@ -222,7 +224,8 @@ func (r *reconciler) requestsMatching(ctx context.Context, namespace string, f f
 	return out
 }
 
-// listObjects lists provider objects from the cache.
+// listObjects lists the provider's custom resources, such as AWSNetworkLoadBalancers, from the controller's
+// cache. It does not call the provider.
 func (r *reconciler) listObjects(ctx context.Context, opts ...client.ListOption) ([]Object, error) {
 	list, ok := r.list.DeepCopyObject().(client.ObjectList)
 	if !ok {

@@ -59,7 +59,9 @@ func (r *report) fail(reason, message string) requeueMode {
 	return requeueResync
 }
 
-// handleProviderError records a failed Provider call and returns how to requeue the object.
+// handleProviderError turns a failed Provider call into the problem that the object's conditions show, and
+// returns how to requeue the object. Most errors are retried with backoff. A terminal error waits for a change
+// or resync, and a call that is still running after its timeout must return first.
 func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode {
 	var s *timeoutError
 	var x *panicError
@@ -166,7 +168,9 @@ func primaryCondition(s *contract.Status, generation int64) *metav1.Condition {
 	return meta.FindStatusCondition(s.Conditions, contract.ConditionReady)
 }
 
-// fill copies the results of the reconcile into s.
+// fill writes the results of the reconcile into s, the previous status of the provider object. What this
+// reconcile could not observe keeps its value, so that a failing provider API does not make an existing load
+// balancer unready.
 func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generation int64) {
 	if r.targetKind != "" {
 		s.TargetKind, s.TargetSelector = r.targetKind, r.targetSelector
@@ -284,7 +288,8 @@ func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 	return next
 }
 
-// validate returns a Problem if w has no ports or uses an unsupported feature.
+// validate returns a Problem if w has no ports, or uses a feature that the provider does not declare in s. The
+// controller reports it on the object, so that a provider cannot silently ignore a setting.
 func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diagnostic.Problem {
 	unsupported := func(field, feature string) *diagnostic.Problem {
 		return diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s: the provider does not support %s. Remove the setting, or use another provider or class.", l.Name, field, feature)

@@ -30,7 +30,9 @@ type selection struct {
 	drainTimeout time.Duration
 }
 
-// selectTargets returns the targets of l. Targets that exceed the Tenant's quota come last.
+// selectTargets returns the targets that the external load balancer should have, from the TargetGroups that l
+// selects. Targets that exceed the Tenant's quota are marked and come last: they are not added, but stay if
+// they are already registered.
 func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
 	selector, err := translate.Selector(l)
 	if err != nil {
@@ -73,6 +75,9 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 	return out, nil
 }
 
+// buildTarget converts target i of g for the provider. If the target has no usable address, or the Tenant may
+// not use it, the result has no address, so that it is not registered, and its field missing has the reason
+// for the status.
 func (p *scope) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, i int, disabled bool) desiredTarget {
 	x := &g.Spec.Targets[i]
 	t := desiredTarget{Target: Target{Name: x.Name, Zone: x.Zone, Weight: x.EffectiveWeight(), Draining: g.IsDraining(i)}, disabled: disabled}

@@ -42,6 +42,8 @@ func newEnvoyRunCommand(s *app.EnvoySupervisor, runtimeDir *string, log *app.Log
 	return c
 }
 
+// newEnvoyWaitCommand returns "fairlead envoy wait", the startup probe of Envoy's container. It keeps a new
+// Envoy Pod unready until the proxy has sent it a configuration.
 func newEnvoyWaitCommand(s *app.EnvoySupervisor, runtimeDir *string) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{

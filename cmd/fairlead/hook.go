@@ -57,6 +57,8 @@ func newHookCommand() *cobra.Command {
 	return c
 }
 
+// steps lists the subcommands of "fairlead hook", which the Helm charts run before an upgrade, a rollback or a
+// removal. Each row names the chart that runs it.
 func (o *hookOptions) steps() []hookStep {
 	const hub, agent = install.HubChart, install.AgentChart
 	return []hookStep{

@@ -44,6 +44,8 @@ type recorder struct {
 	queued map[string]int
 }
 
+// newRecorder returns the agent's writer of Kubernetes events for the tenant cluster. It queues events, and
+// writes them in the background once Start runs.
 func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Logger, m *syncer.Metrics) *recorder {
 	return &recorder{
 		tenant:     tenant,

@@ -58,7 +58,9 @@ type leaseRenewer struct {
 	verified map[types.UID]string
 }
 
-// Start renews the Lease until ctx is done. It returns an error if the agent must restart.
+// Start renews the agent's Lease in the hub until ctx is done. Each renewal also checks whether a cluster was
+// replaced or the hub was restored. If so, Start returns an error, and the agent restarts because its caches
+// are invalid.
 func (l *leaseRenewer) Start(ctx context.Context) error {
 	for l.registrar.hubProber.WaitWhileStarting(ctx) == nil {
 		select {
@@ -274,6 +276,8 @@ type reconnectTransport struct {
 // WrappedRoundTripper gives client-go access to the underlying transport.
 func (r *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return r.next }
 
+// RoundTrip sends a request to the hub, and calls notify for the first success after an outage. The hub may
+// have been restored or replaced meanwhile, so the agent then renews its Lease at once, which checks for that.
 func (r *reconnectTransport) RoundTrip(q *http.Request) (*http.Response, error) {
 	res, err := r.next.RoundTrip(q)
 	switch {

@@ -43,7 +43,8 @@ type Registrar struct {
 	hubProber *apiretry.Prober
 }
 
-// NewRegistrar returns a Registrar. It does not contact the API servers.
+// NewRegistrar returns the Registrar, which checks that the hub's Tenant is bound to this cluster before the
+// agent syncs anything. Its clients have no cache, and NewRegistrar does not contact the API servers.
 func NewRegistrar(o Options) (*Registrar, error) {
 	mapper, err := newRESTMapper(nil, nil)
 	if err != nil {

@@ -29,7 +29,9 @@ type resyncer struct {
 	log       *slog.Logger
 }
 
-// Start rewrites the tenant's objects in the hub, repeating until all of them are up to date.
+// Start rewrites the tenant's objects after the hub was restored or replaced, repeating until all are up to
+// date. It then records the epoch, which the agent's Lease reports to the manager. If the current epoch is
+// already synced, it returns at once.
 func (e *resyncer) Start(ctx context.Context) error {
 	began, pause := time.Now(), resyncInterval
 	for e.session.syncedEpoch.Load() < e.session.epoch {

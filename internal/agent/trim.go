@@ -119,6 +119,8 @@ func withTrimmedPages(source toolscache.ListerWatcher, trim toolscache.Transform
 	return &toolscache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: api.WatchWithContext}
 }
 
+// appendTrimmed appends the items of one page of a list to all, after trim has removed the data that the agent
+// does not need. Trimming each page before the next is read limits the agent's peak memory.
 func appendTrimmed(all []runtime.Object, page runtime.Object, trim toolscache.TransformFunc) ([]runtime.Object, error) {
 	err := meta.EachListItem(page, func(item runtime.Object) error {
 		trimmed, err := trim(item)

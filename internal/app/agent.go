@@ -87,7 +87,8 @@ type AgentOptions struct {
 
 var errNoHubNamespace = errors.New("cannot determine this cluster's namespace in the hub; set --hub-namespace or --tenant, or set a namespace in the hub kubeconfig's context")
 
-// RunAgent runs the agent until ctx is canceled.
+// RunAgent runs the agent until ctx is canceled. It loads the kubeconfigs of the tenant cluster and the hub.
+// Without --hub-kubeconfig or --hub-context, both are the same cluster.
 func RunAgent(ctx context.Context, o AgentOptions) error {
 	if t := o.NodeAddressType; t != "" && t != v1.NodeInternalIP && t != v1.NodeExternalIP {
 		return fmt.Errorf("invalid --node-address-type %q; use InternalIP or ExternalIP", t)
@@ -242,6 +243,9 @@ func CleanupAgent(ctx context.Context, o AgentOptions, retries apiretry.Command)
 	return apiretry.Do(ctx, func() error { return cleanupTenant(ctx, tenant, o) })
 }
 
+// cleanupTenant removes what the agent left in a tenant cluster, such as finalizers, status and its own
+// Services, after the Tenant was permanently deleted. It does not contact the hub. It continues after an error,
+// and is safe to retry.
 func cleanupTenant(ctx context.Context, tenant client.Client, o AgentOptions) error {
 	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("cleaned up Services", "services", cleaned)

@@ -23,7 +23,9 @@ type APIProxyOptions struct {
 	Listen, Service, Fallback, Kubeconfig, StateDir string
 }
 
-// RunAPIProxy runs the node-local proxy for the API servers until ctx is canceled.
+// RunAPIProxy runs the node-local proxy for the API servers until ctx is canceled. It forwards the kubelet's
+// connections directly to the API servers, so that the node does not depend on their load balancer, which is
+// only the fallback. It needs no hub.
 func RunAPIProxy(ctx context.Context, flags APIProxyOptions, logger *slog.Logger) error {
 	listen, err := netip.ParseAddrPort(flags.Listen)
 	if err != nil || listen.Port() == 0 || listen.Addr().IsUnspecified() {

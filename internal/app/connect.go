@@ -37,6 +37,8 @@ type connector struct {
 	reason atomic.Pointer[string]
 }
 
+// newConnector returns a connector, which delays the manager's start until the hub's API server responds, so
+// that the process does not crash during an outage. It is unrelated to the connector Pods of a tunnel.
 func newConnector(cfg *rest.Config, log *slog.Logger) (*connector, error) {
 	c, err := discovery.NewDiscoveryClientForConfig(apiretry.WithRetryAfter(cfg))
 	if err != nil {

@@ -60,6 +60,9 @@ func renewToken(ctx context.Context, hub *rest.Config, o credential.Options, met
 	return hub, nil
 }
 
+// renewToken keeps the agent's token for the hub valid until ctx is done, and returns a hub config that always
+// uses the current token. It saves the token in a Secret in the tenant cluster, so that it survives a restart,
+// and records the expiry on the agent's Lease for "fairlead check".
 func (o *AgentOptions) renewToken(ctx context.Context, tenant, hub *rest.Config, metrics prometheus.Registerer) (*rest.Config, error) {
 	secrets, err := corev1client.NewForConfig(tenant)
 	if err != nil {

@@ -171,7 +171,9 @@ func (s *supervisor) health() http.Handler {
 	})
 }
 
-// serve serves the metrics and health endpoints until stop is called.
+// serve serves the metrics and health endpoints until stop is called. The endpoints outlive the
+// controller-runtime manager, which the supervisor replaces when it loses leadership, so each scrape looks up
+// the metrics of the current one.
 func (s *supervisor) serve() (stop func(), err error) {
 	health := s.health()
 	stopAll, err := serveMetrics(s.Metrics, s.API, health, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {

@@ -24,6 +24,9 @@ func newLogSampler(h slog.Handler) slog.Handler {
 	return logSampler{h, rate.NewLimiter(rate.Every(logSampleInterval), 1), new(atomic.Int64)}
 }
 
+// Handle implements slog.Handler. It drops records beyond the rate limit, so that unauthenticated clients of
+// the metrics endpoint cannot flood the log. The next record that passes says how many were dropped. Debug
+// records always pass.
 func (s logSampler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
 		if !s.limit.Allow() {

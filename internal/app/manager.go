@@ -110,7 +110,9 @@ func RunManager(ctx context.Context, o ManagerOptions) error {
 	return RunManagerWith(ctx, cfg, o)
 }
 
-// RunManagerWith is like RunManager, but connects to the hub with cfg.
+// RunManagerWith runs the manager against the hub at cfg until ctx is canceled. It waits while the hub is
+// unreachable, and starts over in the same process after losing leadership. It reads the leader Lease through a
+// second lock, because a read through the first would change the resource version of the elector's next update.
 func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) error {
 	if len(o.Controllers) == 0 {
 		o.Controllers = hubmanager.ControllerNames()

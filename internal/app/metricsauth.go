@@ -134,6 +134,8 @@ func (o MetricsOptions) tlsConfig(log *slog.Logger) (c *tls.Config, stopWatch fu
 	return c, stopWatch, nil
 }
 
+// selfSignedTLSConfig generates a certificate in memory for servers whose clients do not verify it: the metrics
+// endpoint if it has no certificate directory, and the traffic streams behind the API server's Service proxy.
 func selfSignedTLSConfig() (*tls.Config, error) {
 	pem, key, err := cert.GenerateSelfSignedCertKey("localhost", []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, nil)
 	if err != nil {

@@ -339,6 +339,8 @@ func parseHostAddresses(given []string, log *slog.Logger) []netip.Addr {
 	return out
 }
 
+// checkProxyName validates --name, which becomes the name of the Proxy object and part of the names of the
+// proxy's state files.
 func checkProxyName(name string) error {
 	problems := validation.IsDNS1123Subdomain(name)
 	if len(name) > 63 {

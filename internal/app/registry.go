@@ -59,6 +59,8 @@ func newDataplane(name string, o DataplaneOptions) (dataplane.Dataplane, error) 
 	return dp, nil
 }
 
+// parseBindAs parses the FROM=TO pairs of CIDRs in --bind-as. They describe a 1:1 NAT in front of the host: for
+// a load balancer address in FROM, listeners bind the matching address in TO.
 func parseBindAs(flags []string) ([]builtin.Translation, error) {
 	translations := make([]builtin.Translation, 0, len(flags))
 	for _, s := range flags {
@@ -71,6 +73,8 @@ func parseBindAs(flags []string) ([]builtin.Translation, error) {
 	return translations, nil
 }
 
+// newBuiltin creates the layer 4 data plane "builtin", which proxies TCP and UDP in the proxy's own process
+// instead of in the kernel.
 func newBuiltin(o DataplaneOptions) (dataplane.Dataplane, error) {
 	translations, err := parseBindAs(o.BindAs)
 	if err != nil {

@@ -35,7 +35,9 @@ type refreshingMapper struct {
 	preferred *cache.Expiring
 }
 
-// newRESTMapper is a controller-runtime MapperProvider. The mapper is safe for concurrent use.
+// newRESTMapper returns the manager's mapper from kinds to API resources, which is safe for concurrent use.
+// Unlike controller-runtime's default, it notices CRDs that are installed later with a new version, as those of
+// Cluster API providers often are. It also makes repeated lookups of a missing kind cheap.
 func newRESTMapper(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 	m, err := apiutil.NewDynamicRESTMapper(cfg, h)
 	if err != nil {

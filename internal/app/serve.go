@@ -42,7 +42,8 @@ func healthMuxWithReason(reason func() string) *http.ServeMux {
 	return mux
 }
 
-// serveMetrics serves the metrics and health endpoints until stop is called.
+// serveMetrics serves the metrics and health endpoints until stop is called. With o.Secure, it serves HTTPS,
+// and asks the API server at api whether a client may read /metrics. The health endpoints need no credentials.
 func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metrics prometheus.Gatherer, log *slog.Logger) (stop func(), err error) {
 	if err := o.validate(); err != nil {
 		return nil, err

@@ -115,7 +115,8 @@ type Observation struct {
 	Closing map[lb.FrontendID]int64
 }
 
-// Add returns the sum of two Observations. It modifies neither.
+// Add returns the sum of two Observations. It modifies neither. A proxy combines several data planes, such as
+// nftables and Envoy, and a target or port has drained only when none of them has a connection left.
 func (o Observation) Add(other Observation) Observation {
 	if len(other.Draining)+len(other.Closing) == 0 {
 		return o

@@ -128,7 +128,9 @@ func OwnerName(name string) string {
 	return "_fairlead." + name
 }
 
-// RRSets returns the resource records of r, including the owner record.
+// RRSets returns the resource records of r: A and AAAA records for addresses, or a CNAME for a hostname. If r
+// has an owner, it adds the TXT record that marks the name as that owner's, by which Publish avoids
+// overwriting the records of others.
 func (r Record) RRSets() []RRSet {
 	values := map[string][]string{}
 	for _, target := range r.Targets {

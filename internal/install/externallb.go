@@ -58,7 +58,9 @@ func (h *Hub) externalLoadBalancersOf(ctx context.Context, t *v1alpha1.Tenant) (
 
 func anyService(string) bool { return true }
 
-// waitForExternalLoadBalancers waits until the cloud has removed its finalizers from the deleted Services that match.
+// waitForExternalLoadBalancers waits until the cloud has removed its finalizers from the deleted Services that
+// match. These are the hub's Services for cloud load balancers. An uninstall or a tenant's removal waits for
+// them, so that none is left behind and keeps being billed.
 func (h *Hub) waitForExternalLoadBalancers(ctx context.Context, matches func(name string) bool) error {
 	return h.wait(ctx, "external load balancers to be deleted", func() error {
 		services, err := h.externalLoadBalancers(ctx)

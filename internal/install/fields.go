@@ -67,6 +67,8 @@ func (c *Cluster) CheckCRDUpdate(ctx context.Context) error {
 	return c.checkFields(ctx, shrinking)
 }
 
+// hubCRDs returns the hub's CRDs of the given kinds as this version of Fairlead defines them, not as they are
+// installed. Callers use them to find the fields that a change to this version would lose.
 func hubCRDs(kinds ...string) ([]*unstructured.Unstructured, error) {
 	all, err := crd.All()
 	if err != nil {
@@ -97,6 +99,8 @@ func (c *Cluster) checkFields(ctx context.Context, definitions []*unstructured.U
 }
 
 // findUnknownFields describes up to maxListedFields spec fields that objects have and their CRD lacks.
+// definition is the CRD of this version of Fairlead, not the installed one. A change to this version would
+// prune or ignore those fields, which may restrict access.
 func (c *Cluster) findUnknownFields(ctx context.Context, definition *unstructured.Unstructured) ([]string, error) {
 	kind, spec := storedSpec(definition)
 	list := &unstructured.UnstructuredList{}

@@ -223,7 +223,8 @@ func isServed(o client.Object) bool {
 	return !service.IsUnserved(o.(*corev1.Service))
 }
 
-// servedGateways describes the Gateways of the agent's GatewayClasses that have an address.
+// servedGateways describes the Gateways of the agent's GatewayClasses that have an address. They are still in
+// use, so CheckAgentUnused refuses to remove the agent.
 func (c *Cluster) servedGateways(ctx context.Context) (InUseError, error) {
 	classes := &gatewayv1.GatewayClassList{}
 	if err := c.List(ctx, classes); err != nil {

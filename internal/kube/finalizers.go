@@ -28,6 +28,8 @@ func RemoveFinalizer(ctx context.Context, c client.Client, o client.Object, fina
 	return client.IgnoreNotFound(patchFinalizers(ctx, c, o, func() { controllerutil.RemoveFinalizer(o, finalizer) }))
 }
 
+// patchFinalizers calls change, which edits the finalizers of o, and writes the result. A merge patch replaces
+// the whole list, so the patch fails if o is stale. It could otherwise undo another controller's change.
 func patchFinalizers(ctx context.Context, c client.Client, o client.Object, change func()) error {
 	old, ok := o.DeepCopyObject().(client.Object)
 	if !ok {

@@ -41,6 +41,8 @@ func PatchStatusWithLock(ctx context.Context, c client.Client, old, next client.
 	return patchStatus(ctx, c, old, next, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}))
 }
 
+// patchStatus implements PatchStatus and PatchStatusWithLock, and reports whether it wrote anything. It first
+// updates the status fields that GitOps tools read. An unchanged status or a deleted object is not an error.
 func patchStatus(ctx context.Context, c client.Client, old, next client.Object, patch client.Patch) (bool, error) {
 	setHealth(next)
 	if equality.Semantic.DeepEqual(old, next) {

@@ -87,7 +87,9 @@ type Options struct {
 	ProxyPlacement proxyplacement.Options
 }
 
-// Setup adds the controllers to a manager.
+// Setup assembles Fairlead's manager process. It registers the cache indexes and metrics, creates the state
+// that controllers share, such as the address allocator and the proxy tracker, and adds the enabled
+// controllers to mgr. If o has a write fence, the controllers' client checks it before each write.
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if err := mgr.GetFieldIndexer().IndexField(ctx, &v1alpha1.Tenant{}, kube.TenantByNamespace, func(obj client.Object) []string {
 		if t, ok := obj.(*v1alpha1.Tenant); ok {

@@ -81,7 +81,8 @@ func Decommission(ctx context.Context, o DecommissionOptions) error {
 	return o.request(ctx, c)
 }
 
-// request sends the decommission request to the running process and waits for the result.
+// request asks the proxy process that runs on this host to decommission itself, over its control socket. It
+// logs the number of open connections while the proxy drains, and returns the result.
 func (o *DecommissionOptions) request(ctx context.Context, c *control.Conn) error {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
@@ -220,7 +221,9 @@ func (o *DecommissionOptions) checkNotRunning(ctx context.Context, g *checkpoint
 	return nil
 }
 
-// clearDataplane drains and removes the configuration that a stopped proxy left in the data plane.
+// clearDataplane drains and removes the configuration that a stopped proxy left in the data plane. The
+// decommission command does this itself if no proxy is running, because rules in the kernel outlive the
+// process. g is the proxy's checkpoint, or nil.
 func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.Checkpoint) (err error) {
 	dp, err := o.NewDataplane(o.Dataplane)
 	if err != nil {

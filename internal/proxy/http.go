@@ -79,7 +79,8 @@ func (u *httpUpdater) start(ctx context.Context, state *report.State, config *lb
 	return true
 }
 
-// finish records the result of the running update, and schedules a retry if one is needed.
+// finish records the HTTP data plane's answer to the running configuration update. It schedules a retry if the
+// update failed or had problems. An update with problems still counts as confirmed.
 func (u *httpUpdater) finish(result httpResult) {
 	u.running = false
 	u.stallAt = time.Time{}

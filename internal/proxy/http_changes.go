@@ -188,6 +188,7 @@ func (c *httpChanges) addExceptions(s *report.State) {
 	}
 }
 
+// portRef returns the reference by which a Problem names a frontend: its LoadBalancer, address and port.
 func portRef(id lb.FrontendID) lb.ObjectRef {
 	return lb.ObjectRef{
 		Kind:      lb.KindLoadBalancer,
@@ -230,7 +231,9 @@ func removedHTTPTargets(before, next *lb.Config, changes lb.Changes) []tenantTar
 	return removed
 }
 
-// httpTargets returns the targets to which a tenant's Routes can send new requests. s may be nil.
+// httpTargets returns the targets to which a tenant's Routes can send new requests. s may be nil. Comparing
+// two results finds the removed targets, which the proxy must not report as drained until Envoy confirms the
+// change.
 func httpTargets(s *lb.Snapshot) sets.Set[lb.TargetKey] {
 	if s == nil {
 		return nil

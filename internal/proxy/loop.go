@@ -79,7 +79,8 @@ type loop struct {
 	replyRoutingErr error
 }
 
-// newLoop returns a loop that starts from the checkpoint g, which may be nil.
+// newLoop returns the proxy's main loop, which turns the hub's objects into configurations and applies them to
+// the data planes. It starts from the objects in the checkpoint g, which may be nil.
 func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 	o := p.o
 	newBuilder := func() Builder {

@@ -77,6 +77,7 @@ func (m *Metrics) recordRetained(counts map[string]int) {
 	}
 }
 
+// recordConfig sets the gauge fairlead_proxy_config_objects to the sizes of the applied configuration.
 func (m *Metrics) recordConfig(p *lb.Config) {
 	var frontends, pools, groups, targets int
 	for _, t := range p.Tenants {

@@ -64,6 +64,8 @@ type groupCheck struct {
 	check lb.Check
 }
 
+// probesOf returns the health checks that the proxy must run for a tenant, as distinct pairs of a check and a
+// target address. Draining targets are not checked.
 func probesOf(t *lb.Snapshot) map[lb.Probe]struct{} {
 	out := map[lb.Probe]struct{}{}
 	done := make(map[groupCheck]bool)

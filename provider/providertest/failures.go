@@ -24,6 +24,8 @@ func (p *fixture) createFailing(name string, inject fault) (provider.Object, *cl
 	return o, l
 }
 
+// testTransientError checks that the controller reports and retries a failing provider API, and that a load
+// balancer that already exists stays Ready in the meantime.
 func testTransientError(p *fixture) {
 	o, _ := p.createFailing("transient", func(context.Context, string) error { return errors.New("503") })
 	p.waitFor(o, "LBExists=Unknown/ProviderError", "Ready=False/ProviderError", "Degraded=True/ProviderError")
@@ -35,6 +37,8 @@ func testTransientError(p *fixture) {
 	p.waitFor(o, "Degraded=True/NoTargetGroups")
 }
 
+// testTerminalError checks that the controller retries a provider.Terminal error only after a change or
+// resync, and serves other load balancers in the meantime.
 func testTerminalError(p *fixture) {
 	start := time.Now()
 	o, _ := p.createFailing("refused", func(_ context.Context, method string) error {
@@ -54,6 +58,9 @@ func testTerminalError(p *fixture) {
 	p.waitFor(o, "Ready=True")
 }
 
+// testRejectedUpdate checks that a load balancer stays Ready, and that its targets are still synced, while a
+// change to its settings is rejected or unsupported. Target changes must not cause extra retries of that
+// change.
 func testRejectedUpdate(p *fixture) {
 	o, l, g := p.createReady("unchanged", p.Targets[0], p.Targets[1])
 	start, before := time.Now(), p.faults.count(string(o.GetUID()), "Ensure")
@@ -84,7 +91,8 @@ func testRejectedUpdate(p *fixture) {
 	p.checkUnconfirmedSourceRanges(o, l)
 }
 
-// checkUnconfirmedSourceRanges verifies that o is ready only with the source ranges that it enforces.
+// checkUnconfirmedSourceRanges verifies that o is not Ready while the LoadBalancer's spec.sourceRanges may be
+// unenforced: if the provider does not support them, fails, or has applied them to only some of its hosts.
 func (p *fixture) checkUnconfirmedSourceRanges(o provider.Object, l *clusterv1.LoadBalancer) {
 	const unconfirmed = "Ready=False/SourceRangesNotApplied"
 	owner := string(o.GetUID())
@@ -125,6 +133,8 @@ func testPanic(p *fixture) {
 	p.waitFor(o, "Ready=True")
 }
 
+// testTimeout checks that a provider call that hangs and ignores its context is reported as a timeout, does
+// not block other load balancers, and is not repeated until it returns.
 func testTimeout(p *fixture) {
 	free := make(chan struct{})
 	o, _ := p.createFailing("silent", func(context.Context, string) error {

@@ -66,6 +66,8 @@ func (f *faultInjector) count(name, method string) int {
 	return n
 }
 
+// before counts a call to the provider under test, and runs the fault that a scenario has set for the
+// Ref.Owner name, if any. If it returns an error, the call must not reach the provider.
 func (f *faultInjector) before(ctx context.Context, name, method string) error {
 	var inject fault
 	f.withOwner(name, func(o *ownerState) {
@@ -78,6 +80,8 @@ func (f *faultInjector) before(ctx context.Context, name, method string) error {
 	return inject(ctx, method)
 }
 
+// Describe calls the provider under test, unless a scenario has injected an error. If the scenario asks for
+// it, the result pretends that a host has missed an update, or that draining targets still have a connection.
 func (f *faultInjector) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
 	if err := f.before(ctx, ref.Owner, "Describe"); err != nil {
 		return provider.State{}, err
@@ -94,6 +98,8 @@ func (f *faultInjector) Describe(ctx context.Context, ref provider.Ref) (provide
 	return s, err
 }
 
+// Ensure records its argument for the scenarios to inspect, and calls the provider under test unless an error
+// is injected. With dropResult, it turns one success into an error, to simulate a lost response.
 func (f *faultInjector) Ensure(ctx context.Context, w provider.Desired) (provider.State, error) {
 	f.withOwner(w.Owner, func(o *ownerState) {
 		o.lastEnsure = w

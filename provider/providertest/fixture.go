@@ -26,6 +26,8 @@ type fixture struct {
 	namespace string
 }
 
+// newFixture gives one scenario of the provider test suite its own namespace, so that scenarios can run in
+// parallel against one controller.
 func (g *environment) newFixture(t *testing.T) *fixture {
 	t.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "scenario-"}}

@@ -12,6 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
+// testTenant checks that a provider's controller enforces the Tenant's limits. Targets above the quota wait,
+// but registered ones stay. A suspension, or an object of another class, removes all targets.
 func testTenant(p *fixture) {
 	one := int32(1)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: p.namespace}, Spec: v1alpha1.TenantSpec{

@@ -41,6 +41,8 @@ var scenarios = map[string]func(*fixture){
 	"uses the class drain timeout":               testClassDrainTimeout,
 }
 
+// testEndpointPropagation checks that the controller creates no load balancer for a control plane until the
+// LoadBalancer has the same endpoint as its Cluster API Cluster, and then creates it with that endpoint.
 func testEndpointPropagation(p *fixture) {
 	e := p.Endpoint()
 	o, l := p.newObjects("gated", nil)
@@ -71,6 +73,8 @@ func testEndpointPropagation(p *fixture) {
 	})
 }
 
+// testEndpointPrecedence checks that the LoadBalancer's endpoint overrides the provider object's at creation.
+// A later change is only reported as a mismatch, and does not move the load balancer.
 func testEndpointPrecedence(p *fixture) {
 	objectEndpoint, lbEndpoint, later := p.Endpoint(), p.Endpoint(), p.Endpoint()
 	o, l := p.newObjects("precedence", &lbEndpoint)
@@ -91,6 +95,8 @@ func testEndpointPrecedence(p *fixture) {
 	p.waitFor(o, "LBMatchesConfig=True", "Degraded=False")
 }
 
+// testDefaultEndpoint checks that the provider chooses an endpoint if no object sets one, and that the
+// controller records it in the provider object.
 func testDefaultEndpoint(p *fixture) {
 	o, l := p.newObjects("chosen", nil)
 	specOf(o).Endpoint = &clusterv1.Endpoint{} // An empty endpoint counts as unset.
@@ -105,6 +111,8 @@ func testDefaultEndpoint(p *fixture) {
 	}
 }
 
+// testAllocatedAddress checks that the provider serves on spec.address, the address from an AddressPool, or
+// reports NotSupported if it does not declare that feature.
 func testAllocatedAddress(p *fixture) {
 	o, l := p.newObjects("allocated", nil)
 	if !p.Options.Supports.Address {
@@ -124,6 +132,8 @@ func testAllocatedAddress(p *fixture) {
 	}
 }
 
+// testTargetStates checks that the status and the provider's registered targets follow a TargetGroup whose
+// targets are drained, removed, added without an address, and disabled.
 func testTargetStates(p *fixture) {
 	o, _, g := p.createReady("members", p.Targets[0], p.Targets[1])
 	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
@@ -156,6 +166,8 @@ func testNoTargetGroups(p *fixture) {
 	p.waitForRegistered(o) // An empty TargetGroup removes all targets.
 }
 
+// testUnexpectedTarget checks that the controller removes a target that was registered directly with the
+// provider, and reports it in an event.
 func testUnexpectedTarget(p *fixture) {
 	o, _, _ := p.createReady("by-hand", p.Targets[0])
 	unexpected := provider.Target{Name: "unexpected", Address: p.Targets[1], Weight: 1}
@@ -168,6 +180,8 @@ func testUnexpectedTarget(p *fixture) {
 	p.waitForTarget(o, "m0", contract.StateActive)
 }
 
+// testDeletion checks that a provider object can be deleted, both with an external load balancer and before it
+// ever had one.
 func testDeletion(p *fixture) {
 	o, _, _ := p.createReady("deleted", p.Targets[0])
 	p.delete(o)
@@ -179,6 +193,8 @@ func testDeletion(p *fixture) {
 	p.waitForDeletion(never)
 }
 
+// testAdoption checks that an object can take over an existing external load balancer by naming it in spec.id,
+// that a second object cannot, and that deleting the objects leaves that load balancer in place.
 func testAdoption(p *fixture) {
 	e := p.Endpoint()
 	o, l := p.newObjects("adopted", &e)
@@ -214,6 +230,8 @@ func testAdoption(p *fixture) {
 	})
 }
 
+// testPause checks that the controller does not delete the external load balancer during a clusterctl move, or
+// while the LoadBalancer or its Cluster is paused, and that it finishes the deletion afterwards.
 func testPause(p *fixture) {
 	const paused, moving = clusterv1.PausedAnnotation, clusterv1.MoveAnnotation
 	o, l, _ := p.createReady("held", p.Targets[0])
@@ -241,6 +259,8 @@ func testPause(p *fixture) {
 	p.waitForDeletion(o)
 }
 
+// testRecreation checks that the controller recreates an external load balancer that was deleted behind its
+// back, with the same endpoint and targets.
 func testRecreation(p *fixture) {
 	o, _, _ := p.createReady("vanished", p.Targets[0])
 	previous := *specOf(o).Endpoint
@@ -259,6 +279,8 @@ func testRecreation(p *fixture) {
 	}
 }
 
+// testLostResponse checks that Ensure is idempotent: if the response to the call that created the load
+// balancer is lost, the retry must find that load balancer instead of creating a second one.
 func testLostResponse(p *fixture) {
 	e := p.Endpoint()
 	o, l := p.newObjects("lost", &e)
@@ -275,6 +297,8 @@ func testLostResponse(p *fixture) {
 	})
 }
 
+// testCredentialRef checks that the controller waits for the Secret in spec.credentialRef and passes it to the
+// provider, and that formatting the credentials does not reveal them.
 func testCredentialRef(p *fixture) {
 	e := p.Endpoint()
 	o, l := p.newObjects("credentials", &e)
@@ -294,6 +318,8 @@ func testCredentialRef(p *fixture) {
 	})
 }
 
+// testUnsupported checks that a feature that the provider does not declare, here SCTP, is reported as
+// NotSupported without a call to Ensure.
 func testUnsupported(p *fixture) {
 	if p.Options.Supports.SCTP {
 		p.t.Skip("requires a provider without SCTP support")

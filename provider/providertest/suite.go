@@ -73,7 +73,9 @@ type environment struct {
 	stop   func() error
 }
 
-// Run runs the scenarios as parallel subtests.
+// Run checks that a provider behaves as Fairlead expects. It starts the provider's controller against the API
+// server, with a wrapper that injects faults, and runs the scenarios as parallel subtests. Unless s.Only is
+// set, it then checks that restarting the controller changes nothing.
 func (s Suite) Run(t *testing.T) {
 	if len(s.Targets) < 3 || s.New == nil || s.Endpoint == nil || s.AddToScheme == nil || s.TargetPort == 0 {
 		t.Fatal("providertest.Suite: New, Endpoint, AddToScheme, TargetPort and at least three Targets are required")
@@ -173,7 +175,8 @@ func withoutRateLimit(c *rest.Config) *rest.Config {
 	return c
 }
 
-// start runs the controller until g.stop is called.
+// start runs the controller of the provider under test in this process, until g.stop is called. It can be
+// called again after that, to simulate a restart.
 func (g *environment) start(t *testing.T) {
 	t.Helper()
 	scheme := runtime.NewScheme()

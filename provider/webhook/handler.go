@@ -53,6 +53,8 @@ func (h *handler) delete(ctx context.Context, ref provider.Ref, _ request) (resp
 	return response{}, h.Delete(ctx, ref)
 }
 
+// serve answers one HTTP request of the webhook API by calling f, a method of the wrapped Provider. It encodes
+// ErrNotFound and terminal errors so that the Client in the controller can restore them.
 func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.Context, provider.Ref, request) (response, error)) {
 	a, err := h.dispatch(r.Context(), http.MaxBytesReader(w, r.Body, maxBody), f)
 	status := http.StatusOK
@@ -76,6 +78,8 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.C
 	_, _ = w.Write(text) // A write fails only if the client disconnected.
 }
 
+// dispatch decodes a webhook request, rebuilds the provider.Ref that the controller passed to its Client, and
+// calls f with it. Ref.Object has only its spec. A malformed request is a terminal error.
 func (h *handler) dispatch(ctx context.Context, body io.Reader, f func(context.Context, provider.Ref, request) (response, error)) (response, error) {
 	var r request
 	if err := json.NewDecoder(body).Decode(&r); err != nil {

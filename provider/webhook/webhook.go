@@ -119,6 +119,8 @@ func (c *Client) call(ctx context.Context, name string, ref provider.Ref, r requ
 	return a, nil
 }
 
+// exchange forwards one Provider call to the webhook server, as a POST to the path name. Of ref, it sends only
+// the ID, the owner and the object's spec.
 func (c *Client) exchange(ctx context.Context, name string, ref provider.Ref, r request) (response, error) {
 	r.ID, r.Owner = ref.ID, ref.Owner
 	var err error
@@ -156,7 +158,9 @@ func (c *Client) exchange(ctx context.Context, name string, ref provider.Ref, r 
 	return parseResponse(resp, text)
 }
 
-// parseResponse decodes a response and converts failures to the errors of package provider.
+// parseResponse decodes a webhook server's response and converts failures to the errors of package provider.
+// Only a JSON error counts as ErrNotFound or as terminal, so that a plain 404 from a wrong URL is not taken
+// for a deleted load balancer.
 func parseResponse(resp *http.Response, text []byte) (response, error) {
 	var a response
 	err := json.Unmarshal(text, &a)

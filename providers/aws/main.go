@@ -33,6 +33,8 @@ func main() {
 	}
 }
 
+// run parses the flags, and runs the AWS provider's controllers against the hub until ctx is done: those for
+// Network and Classic Load Balancers, and the one for DNS records in Route 53.
 func run(ctx context.Context) error {
 	var c elb.Config
 	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}

@@ -198,7 +198,8 @@ func (m *Manager) Reserve(ctx context.Context, slots []Slot) ([]Change, error) {
 	return out, nil
 }
 
-// Release deletes the addresses that Reserve created. It deletes none if any of them is in use.
+// Release deletes the static cloud addresses that Reserve created for the load balancers of a cluster's API. It
+// keeps addresses that were created otherwise, and deletes none if any of its own is in use.
 func (m *Manager) Release(ctx context.Context, slots []Slot) ([]Change, error) {
 	found, err := m.Find(ctx, slots)
 	if err != nil {

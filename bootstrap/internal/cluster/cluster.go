@@ -134,6 +134,7 @@ func (c *Cluster) ForCloud(platform Platform) *Cluster {
 // fill sets an unset field to the first value that is not zero.
 func fill[T comparable](field *T, values ...T) { *field = cmp.Or(*field, cmp.Or(values...)) }
 
+// setDefaults fills the fields that neither the flags of fairlead-bootstrap nor the install directory have set.
 func (c *Cluster) setDefaults() {
 	fill(&c.Profile, Kubeadm)
 	fill(&c.Publish, External)

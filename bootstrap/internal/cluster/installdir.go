@@ -232,6 +232,8 @@ func findManifest(dir, name string) string {
 	return ""
 }
 
+// readManifest decodes a manifest that the OpenShift installer wrote to dir. It returns the file's path, so
+// that the caller can name it in errors about the content.
 func readManifest(dir, name string, into any) (path string, err error) {
 	path = findManifest(dir, name)
 	if path == "" {

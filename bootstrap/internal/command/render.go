@@ -32,6 +32,8 @@ func (s *serviceFlags) add(cmd *cobra.Command) {
 	f.StringArrayVar(&s.annotations, "annotation", nil, "KEY=VALUE to set on the Services; can be repeated")
 }
 
+// options validates the flags with which "render" and "publish" adjust the LoadBalancer Services of the
+// cluster's API, and converts them to render.Options.
 func (s *serviceFlags) options() (render.Options, error) {
 	o := render.Options{TrafficPolicy: corev1.ServiceExternalTrafficPolicy(s.policy), Class: s.class, Annotations: map[string]string{}}
 	for _, a := range s.annotations {

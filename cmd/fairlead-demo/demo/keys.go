@@ -37,7 +37,8 @@ type keyHandler struct {
 	replacingHub atomic.Bool
 }
 
-// listen handles one key at a time until ctx is canceled.
+// listen reads the keys with which the demo's user injects faults, and handles one at a time until ctx is
+// canceled. A separate goroutine reads, because ctx cannot interrupt a read.
 func (k *keyHandler) listen(ctx context.Context, in io.Reader) {
 	keys := make(chan byte)
 	go func() {

@@ -145,6 +145,8 @@ type stream struct {
 	before map[string]traffic.Count // Request counts per proxy at the previous screen refresh.
 }
 
+// run redraws the demo's table of Services and their traffic in the terminal every second, until ctx is
+// canceled.
 func (v *view) run(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()

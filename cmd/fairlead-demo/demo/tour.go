@@ -72,6 +72,8 @@ func Tour(ctx context.Context, o Options) error {
 	})
 }
 
+// createServices is the first step of the demo's tour. It creates and verifies the Service web in each tenant,
+// and keeps its address in t.web for later steps. It returns the step's summary.
 func (t *tour) createServices(ctx context.Context) (_ string, err error) {
 	for _, tenant := range t.Tenants {
 		if err := t.ApplyExample(ctx, tenant.Cluster, "web.yaml"); err != nil {
@@ -161,6 +163,8 @@ func (t *tour) shareAddress(ctx context.Context) (string, error) {
 		errors.Join(t.verifyServiceAt(ctx, t.eu, "shared", address), t.verifyServiceAt(ctx, t.us, "shared", address))
 }
 
+// serveIngresses is the step of the demo's tour in which each tenant serves an Ingress over HTTPS. It returns
+// the step's summary.
 func (t *tour) serveIngresses(ctx context.Context) (string, error) {
 	var names []string
 	var address netip.Addr

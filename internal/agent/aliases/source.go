@@ -226,6 +226,9 @@ func (d delayedSource) wait(ctx context.Context) {
 	}
 }
 
+// Controllers returns the controllers of the wrapped source, changed so that they reconcile nothing until the
+// agent knows whether its Pods use tunnel aliases. Otherwise, each restart of the agent would briefly replace
+// the aliases with node ports.
 func (d delayedSource) Controllers() []syncer.Controller {
 	// A controller starts its workers after its watches.
 	barrier := source.Func(func(ctx context.Context, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) error {

@@ -31,7 +31,8 @@ type Problems []diagnostic.Problem
 // maxProblemsPerReason bounds the events of an object that repeats a mistake thousands of times.
 const maxProblemsPerReason = 32
 
-// Add appends a problem, unless it is a duplicate. One note replaces those beyond maxProblemsPerReason.
+// Add records a warning for the owner of one object, such as an Ingress, unless it is a duplicate. One note
+// replaces the warnings beyond maxProblemsPerReason.
 func (p *Problems) Add(reason, format string, args ...any) {
 	problem := *diagnostic.Problemf(reason, format, args...)
 	similar := 0

@@ -29,7 +29,9 @@ const (
 	useAffinity    = "use balancing or affinity in a RoutePolicy"
 )
 
-// Kinds returns the known kinds. Unless one is Referenced, config/rbac/ingress must allow listing it.
+// Kinds returns the known policy, filter and parameter kinds of other Gateway API implementations, with what
+// their fields do and what replaces them. Fairlead applies none of them: the agent warns about them, and
+// "migrate check" reports them. Unless a kind is Referenced, config/rbac/ingress must allow listing it.
 func Kinds() []Kind {
 	envoy := schema.GroupVersion{Group: "gateway.envoyproxy.io", Version: "v1alpha1"}
 	istio := schema.GroupVersion{Group: "security.istio.io", Version: "v1beta1"}

@@ -86,6 +86,8 @@ func (p *parser) parseCanaryCookie() {
 	)
 }
 
+// parseCanaryWeight reads the share of requests that a canary Ingress takes from the main Ingress of the same
+// host and path. It rounds down to whole percents, but a positive weight gets at least one.
 func (p *parser) parseCanaryWeight() {
 	total := p.takeInt("canary-weight-total", intRange{min: 1, max: 1_000_000, fallback: 100})
 	weight := p.takeInt("canary-weight", intRange{max: total})

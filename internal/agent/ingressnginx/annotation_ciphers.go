@@ -16,6 +16,8 @@ var (
 	cipherName = regexp.MustCompile(`^\w+(-\w+)+$`)
 )
 
+// parseCiphers reads the annotation ssl-ciphers, which chooses the cipher suites for clients of the Ingress's
+// hosts. If the list is unusable, it warns, and those of the IngressClass apply.
 func (p *parser) parseCiphers() {
 	text := p.take("ssl-ciphers")
 	if text == "" {

@@ -106,7 +106,9 @@ func clientAuthOf(ing *networkingv1.Ingress) clientAuthSettings {
 	return p.clientAuth
 }
 
-// ReportClientAuth reports the hosts on which client certificates do not work as the Ingress says.
+// ReportClientAuth warns about the hosts on which client certificates (the auth-tls annotations) do not work as
+// the Ingress says: the host lacks TLS, or another Ingress of the host has conflicting settings. It enforces
+// nothing.
 func (in Input) ReportClientAuth(problems *feedback.Problems) {
 	if in.Canary != nil {
 		return

@@ -21,6 +21,9 @@ var (
 	secondsPerUnit   = map[string]int64{"": 1, "s": 1, "m": 60, "h": 3600, "d": 24 * 3600}
 )
 
+// parseTimeouts reads the ingress-nginx annotations for timeouts toward the backend. nginx has separate read
+// and send timeouts, and Fairlead applies the longer one to both. If that lengthens a short read timeout, it
+// records the difference from ingress-nginx.
 func (p *parser) parseTimeouts() {
 	p.connectTimeout = seconds(p.takeSeconds("proxy-connect-timeout", maxConnectSeconds))
 

@@ -46,6 +46,8 @@ func (v *classValidator) invalid(format string, args ...any) {
 	v.problems.Add(clusterv1.ReasonInvalid, format, args...)
 }
 
+// checkAddresses validates the load balancer addresses and the allowed client ranges in IngressClassParameters.
+// Any problem makes the parameters invalid.
 func (v *classValidator) checkAddresses(class ingressv1.IngressClassParametersSpec) {
 	families := sets.New[int]()
 	for _, text := range class.Addresses {

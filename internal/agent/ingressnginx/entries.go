@@ -40,7 +40,8 @@ func backendsByPath(all []entry) map[hostPath]networkingv1.IngressBackend {
 	return backends
 }
 
-// entries returns the paths of ing in order, followed by its default backend.
+// entries returns the paths of ing in order, followed by its default backend. An entry has one form for both,
+// so that callers can treat them alike.
 func entries(ing *networkingv1.Ingress) []entry {
 	var all []entry
 	for _, rule := range ing.Spec.Rules {

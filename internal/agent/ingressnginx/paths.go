@@ -133,7 +133,9 @@ func escapePath(path, special string) string {
 // literalPath returns the path of e as a request has it.
 func (e entry) literalPath() string { return escapePath(e.path, " ?#") }
 
-// pathMatch returns the match for the path of e, and the number of its capture groups.
+// pathMatch converts the path of an Ingress to the match of a Route's rule, and returns the number of its
+// capture groups. On a host with regular expressions, it ranks the path by its length as written in the
+// Ingress, so that rewriting an expression does not change which path wins.
 func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, invalid *invalidPath) {
 	if len(e.literalPath()) > maxPath {
 		return nil, 0, &invalidPath{quoted: fmt.Sprintf("%.40q...", e.path), why: "is too long; use at most 1,000 characters"}

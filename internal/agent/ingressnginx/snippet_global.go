@@ -89,7 +89,8 @@ func servesStatus(d directive) bool {
 	return d.name == "stub_status" || slices.ContainsFunc(d.block, servesStatus)
 }
 
-// formatDirectives is the inverse of parseDirectives: it prints directives in nginx syntax.
+// formatDirectives is the inverse of parseDirectives: it prints directives in nginx syntax. For a migration,
+// SplitGlobalSnippet uses it to print what remains of a snippet from the ConfigMap of ingress-nginx.
 func formatDirectives(directives []directive, indent string) string {
 	var text strings.Builder
 	for _, d := range directives {

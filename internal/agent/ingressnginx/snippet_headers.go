@@ -43,7 +43,8 @@ var defaultRequestHeaders = map[string][]string{
 	"x-request-id":      {"$req_id", "$request_id"},
 }
 
-// headerDirective applies a directive that changes headers.
+// headerDirective converts a directive of an nginx snippet to the rule's changes of request or response
+// headers. Callers try it last, so it reports any other directive as unsupported.
 func (s *snippetParser) headerDirective(d directive) error {
 	switch d.name {
 	case "proxy_set_header", "grpc_set_header":
@@ -177,7 +178,8 @@ func (s *snippetParser) addResponseHeader(args []string) error {
 	})
 }
 
-// replaceHeader sets a header, or removes it if value is empty.
+// replaceHeader makes the rule set a header, or remove it if value is empty. field points to the rule's changes
+// for requests or for responses, and value can have nginx variables.
 func (s *settings) replaceHeader(field **v1alpha1.HeaderChanges, name, value string) error {
 	header, err := snippetHeader(name, value, unescapedTemplate)
 	if err != nil {
@@ -222,7 +224,8 @@ func (s *settings) addRequestHeaders(rule *v1alpha1.RouteRule, headers ...v1alph
 	rule.RequestHeaders = changed.rule.RequestHeaders
 }
 
-// editHeaders applies edit to the changes in a field of s.rule, unless the hub would refuse the result.
+// editHeaders applies edit to the changes in a field of s.rule, unless the hub would refuse the result. It
+// edits a copy, so that one invalid header leaves the rule unchanged, and does not invalidate the whole Route.
 func (s *settings) editHeaders(field **v1alpha1.HeaderChanges, edit func(*v1alpha1.HeaderChanges)) error {
 	changes := (*field).DeepCopy()
 	if changes == nil {

@@ -45,6 +45,8 @@ func (s *settings) deniesLocations() bool {
 		slices.ContainsFunc(s.locations, fixedLocation.denies) || slices.ContainsFunc(s.answers, answer.denies)
 }
 
+// addLocation records a location block of server-snippet whose requests the proxies answer themselves, without
+// a backend, on all hosts of the Ingress.
 func (s *settings) addLocation(l fixedLocation) error {
 	if len(s.locations) >= maxFixedLocations {
 		return fmt.Errorf("exceeds the limit of %d locations; remove some", maxFixedLocations)

@@ -61,7 +61,8 @@ func countWords(directives []directive) (count int) {
 	return count
 }
 
-// block reads up to the closing brace, or to the end of the text if depth is 0.
+// block parses the nginx directives of a snippet up to the closing brace, or to the end of the text if depth is
+// 0. It checks only the syntax.
 func (s *snippetScanner) block(depth int) ([]directive, error) {
 	var directives []directive
 	var words []string

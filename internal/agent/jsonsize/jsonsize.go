@@ -7,6 +7,8 @@ import "reflect"
 // share memory can be far larger in JSON. It stops counting soon after limit.
 func Estimate(value any, limit int) int { return encodedSize(reflect.ValueOf(value), limit) }
 
+// encodedSize roughly estimates the length of v in JSON without encoding it, so that the agent can cheaply
+// detect an object that is too large for the hub. It stops counting soon after limit.
 func encodedSize(v reflect.Value, limit int) (size int) {
 	const punctuation = len(`"",`)
 

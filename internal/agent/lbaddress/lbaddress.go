@@ -81,7 +81,9 @@ func (r Request) first(keys []string) (value, key string) {
 	return "", ""
 }
 
-// SetPoolsAndSharing sets the address pools, the sharing key and the sharing namespaces of spec.
+// SetPoolsAndSharing copies from an object's annotations to spec which AddressPools may provide its address,
+// and with which other LoadBalancers it may share one: those with the same sharing key and different ports. It
+// returns the annotations that it ignored as invalid, for warnings.
 func (r Request) SetPoolsAndSharing(spec *clusterv1.LoadBalancerSpec) (invalid []Invalid) {
 	pools, _ := r.first(poolAnnotations)
 	spec.AddressPools = commalist.Split(pools)

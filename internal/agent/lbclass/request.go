@@ -93,6 +93,8 @@ const (
 	byExtern   selector = "exposure.extern"
 )
 
+// selector returns which setting of a Service, Ingress or Gateway decides its LoadBalancerClass; it is not a
+// label selector. The agent records the result with the class, to tell later whether the request has changed.
 func (r Request) selector() selector {
 	switch {
 	case r.InternalAnnotation != "":

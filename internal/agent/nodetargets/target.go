@@ -82,7 +82,8 @@ func ready(n *v1.Node) bool {
 	})
 }
 
-// Addresses returns the Node's first address of each IP family, preferring the given type.
+// Addresses returns the Node's first address of each IP family, preferring the given type. Proxies send the
+// Node's traffic to these addresses.
 func Addresses(n *v1.Node, preferred v1.NodeAddressType) []string {
 	var out []string
 	var has4, has6 bool

@@ -77,7 +77,9 @@ type endpoint struct {
 	ports  []int32
 }
 
-// readEndpoints returns the ready and terminating endpoints, each with one address.
+// readEndpoints converts the EndpointSlices of a Service to candidates for Pod targets, each with one address.
+// It returns the ready and the terminating endpoints, and skips slices that have none of the Service's IP
+// families or ports.
 func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
 	// These are the maximum field lengths of v1alpha1.Target. A manually written EndpointSlice can
 	// exceed them.

@@ -132,7 +132,9 @@ func (c *hostCache) refresh(ctx context.Context, namespace, host string) (_ *hos
 	return entry, entry.done, maxLookupWait - c.waited
 }
 
-// update resolves host and stores the answer in entry. If the DNS server fails, the previous addresses stay in use.
+// update performs one DNS lookup for a host that a route names, such as that of an ExternalName Service. It
+// stores the answer in entry, wakes the waiting callers, and stops counting the lookup against namespace. If
+// the DNS server fails, the previous addresses stay in use.
 func (c *hostCache) update(ctx context.Context, entry *hostEntry, namespace, host string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

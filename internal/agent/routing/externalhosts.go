@@ -106,7 +106,9 @@ func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Target
 	return targets, nil, nil
 }
 
-// ResolveExternalName is like Resolve, for a Service of type ExternalName.
+// ResolveExternalName returns the targets for a route's backend that is an ExternalName Service. The agent
+// resolves the DNS name itself, and publishes the addresses in TargetGroups. If the name is unusable, the
+// result has a problem, and requests get status 503.
 func (r *Resolver) ResolveExternalName(ctx context.Context, request Request) (Targets, error) {
 	s := request.Service
 	port := cmp.Or(request.Port.TargetPort.IntVal, request.Port.Port)
@@ -150,6 +152,8 @@ func (r *Resolver) usableAddresses(ctx context.Context, addresses []netip.Addr) 
 	return usable, nil
 }
 
+// addressTargets converts the addresses of a host that a route names, such as that of an ExternalName Service,
+// to targets. No Pod or Node stands behind them, so each address provides its own name and UID.
 func addressTargets(addresses []netip.Addr) (targets []v1alpha1.Target) {
 	for _, address := range addresses {
 		targets = append(targets, v1alpha1.Target{

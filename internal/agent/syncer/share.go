@@ -22,6 +22,9 @@ type countedResource struct {
 	amountIn    func(client.Object) int
 }
 
+// countedResources lists the Tenant quotas that the agent divides among the namespaces of its cluster, and how
+// much of each one a hub object uses. The agent refuses a write that exceeds a namespace's share, so that one
+// namespace cannot use up the quota of the whole cluster.
 func countedResources() []countedResource {
 	loadBalancers := func(q *v1alpha1.TenantQuota) *int32 { return q.LoadBalancers }
 	ports := func(q *v1alpha1.TenantQuota) *int32 { return q.Ports }

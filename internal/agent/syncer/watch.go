@@ -82,7 +82,9 @@ func (e WatchEvent[T]) Owners(owner OwnerFunc) (keys []Key) {
 	return slices.Compact(keys)
 }
 
-// WatchKind watches objects of type T and enqueues the keys that handle returns.
+// WatchKind watches objects of type T and enqueues the keys that handle returns. It tells handle whether an
+// object was created or only part of the initial list, and whether it was deleted or vanished without a delete
+// event, as after a restore from a backup.
 func WatchKind[T Object](in Cluster, handle func(context.Context, WatchEvent[T]) []Key) Watch {
 	enqueue := func(ctx context.Context, q queue, e WatchEvent[T]) {
 		for _, key := range handle(ctx, e) {

@@ -167,7 +167,9 @@ type applyCall struct {
 	podConflict error
 }
 
-// writeDependencies tries to write all Dependencies, and returns their joined errors.
+// writeDependencies writes the hub objects that the primary object refers to, such as the TargetGroups of a
+// LoadBalancer. It tries all of them, and returns their joined errors. After an error, Apply does not write the
+// primary object as planned.
 func (a *applyCall) writeDependencies(ctx context.Context) error {
 	var errs []error
 	var expired []client.Object

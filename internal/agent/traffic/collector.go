@@ -164,7 +164,9 @@ func (c *Collector) listObjects(ctx context.Context) (sets.Set[telemetry.Object]
 // Describe implements prometheus.Collector. It sends nothing, because only the leader has metrics.
 func (c *Collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. It exports, in the tenant cluster, the traffic that the proxies have
+// counted for that cluster's objects. Only the leading agent exports it, so that sums over replicas are
+// correct. Objects beyond the limit on series are summed under the kind Other.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if !c.leading.Load() {
 		return

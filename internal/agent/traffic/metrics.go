@@ -37,7 +37,8 @@ func newDescriptions() descriptions {
 	}
 }
 
-// collect exports the metrics that apply to an object.
+// collect exports the traffic counters of one object, such as a Service or an Ingress. Its kind selects the
+// HTTP or the layer 4 metrics. Requests and connections are also exported for other kinds once they have some.
 func (d descriptions) collect(out chan<- prometheus.Metric, object telemetry.Object, c telemetry.Counters) {
 	labels := []string{object.Kind, object.Namespace, object.Name}
 	counter := func(desc *prometheus.Desc, value uint64, more ...string) {
@@ -69,6 +70,8 @@ func (d descriptions) collect(out chan<- prometheus.Metric, object telemetry.Obj
 	counter(d.packets, c.SentPackets, "sent")
 }
 
+// histogram converts the HTTP request durations that the proxies have counted to a Prometheus histogram, whose
+// buckets are cumulative. The last element of c.Latency has no upper bound, so it adds only to the total count.
 func (d descriptions) histogram(c telemetry.Counters, labels []string) prometheus.Metric {
 	var count uint64
 	buckets := map[float64]uint64{}

@@ -43,7 +43,8 @@ const (
 // clock makes an expired Lease look current.
 const maxClockSkew = 5 * time.Second
 
-// Diagnose verifies installation, connectivity and RBAC permissions from the collected facts.
+// Diagnose turns the collected facts into the report of "fairlead check", without any I/O. If the collection
+// ended early, it evaluates the facts that it has, and the report is not OK.
 func Diagnose(f *Facts) Report {
 	r := Report{Checks: []Result{}}
 	if f.Objects == nil && f.Server.Version == "" {
@@ -328,7 +329,9 @@ func (r *Report) checkAgents(f *Facts) {
 // minTokenValidity is the longest hub outage that agents and proxies must survive.
 const minTokenValidity = 7 * 24 * time.Hour
 
-// checkTokens reports each token that expires soon, and the earliest expiry of the others.
+// checkTokens checks the tokens with which agents and proxies authenticate to the hub. They renew these
+// themselves, so a token that expires soon suggests failed renewals, and an expired one requires joining again.
+// The healthy tokens share one result, which shows the earliest expiry.
 func (r *Report) checkTokens(f *Facts) {
 	var valid []time.Duration
 	check := func(object, expires, rejoin string) {
@@ -397,7 +400,9 @@ func (r *Report) checkTenantCluster(f *Facts) {
 	}
 }
 
-// checkManagement checks the prerequisites of an agent that runs with --management.
+// checkManagement checks the prerequisites of an agent that runs with --management. That agent reconciles the
+// Machines of a Cluster API management cluster that is separate from the hub, so a manager in the same cluster
+// would conflict with it.
 func (r *Report) checkManagement(x *ClusterFacts) {
 	m := x.Management
 	cluster := Result{Area: areaManagement, Object: "cluster", State: output.OK, Message: "this cluster is separate from the hub, as --management requires"}

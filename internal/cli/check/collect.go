@@ -252,7 +252,9 @@ func runParallel(n int, do func(i int) error) error {
 	return nil
 }
 
-// compareManifests compares objects with the cluster, using a dry-run server-side apply.
+// compareManifests reports whether the CRDs or RBAC objects in a cluster match the manifests that are built
+// into this binary. It changes nothing, because it uses a dry-run server-side apply as the field manager named
+// manager. area is the section of the report that shows the results.
 func (a *inspector) compareManifests(ctx context.Context, area string, objects []*unstructured.Unstructured, manager string) ([]Installed, error) {
 	c, err := dynamic.NewForConfig(a.config)
 	if err != nil {

@@ -285,7 +285,8 @@ func (c *connectivityCheck) wait(ctx context.Context, what string, check func() 
 	}
 }
 
-// podProblem refreshes p, and returns why it is not ready.
+// podProblem refreshes p, a test Pod of "fairlead check --connectivity", and returns why it is not ready, such
+// as a failure to schedule it or to pull its image. It returns nil for a ready Pod.
 func (c *connectivityCheck) podProblem(ctx context.Context, p *corev1.Pod) error {
 	if err := c.client.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
 		return err

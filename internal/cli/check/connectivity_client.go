@@ -120,7 +120,9 @@ func hasPublicAddressFrom(l *clusterv1.LoadBalancer, pool *v1alpha1.AddressPool)
 	return isTranslated && slices.ContainsFunc(l.Status.Addresses, isFromPool)
 }
 
-// announcers returns the names of the proxies that announce the address of l.
+// announcers returns the names of the proxies that announce the address of l. The connectivity check uses them
+// to repeat its request from a Pod on an announcing Node of the hub. With BGP, all serving proxies announce.
+// With ARP or NDP, it waits until the status of l names one.
 func (c *connectivityCheck) announcers(ctx context.Context, l *clusterv1.LoadBalancer) (names []string, err error) {
 	o, err := c.hub.ReadNamespace(ctx, l.Namespace)
 	if err != nil {

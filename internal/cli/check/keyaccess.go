@@ -11,7 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// checkKeyAccess warns about each pool whose proxies can read the keys of Tenants that do not use it.
+// checkKeyAccess warns about each proxy pool that can read the TLS keys and password files of Tenants that do
+// not use it, which exposes them if one of its hosts is compromised. A pool has that access if the Tenant
+// allows one of its classes, or if its proxies are Pods in the hub, which share one identity with other pools.
 func (r *Report) checkKeyAccess(f *Facts) {
 	classes := tenancy.ClassesByPool(slices.Values(f.Classes))
 	pools, poolsInHub := sets.New[string](), sets.New[string]()

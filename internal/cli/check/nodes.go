@@ -15,7 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// checkNodes uses the proxies' health check results to report unreachable targets.
+// checkNodes uses the proxies' health check results to report unreachable targets. It covers all targets that
+// are not draining, including Pods, separately for each hub namespace and proxy pool. It sends no traffic
+// itself.
 func (r *Report) checkNodes(f *Facts) {
 	if f.IsForbidden("proxies") || f.IsForbidden("proxyreports") || f.IsForbidden("leases") {
 		r.add(Result{Area: areaNodes, Object: "targets", State: output.Skipped, Message: "no permission to read health check results", Fix: "Use a hub administrator's kubeconfig."})
@@ -61,7 +63,9 @@ func (b checkScope) compare(o checkScope) int {
 	return cmp.Or(cmp.Compare(b.namespace, o.namespace), cmp.Compare(b.pool, o.pool))
 }
 
-// checkReachability reports the targets that fail health checks on a pool's live proxies.
+// checkReachability reports the targets that fail health checks on a pool's live proxies. If all proxies agree,
+// it adds one result. Otherwise it adds one for each proxy with failures, because the network between that
+// proxy and the targets is the likely cause.
 func (r *Report) checkReachability(f *Facts, object string, by checkScope, targets map[inspect.TargetID]string) {
 	proxies := slices.DeleteFunc(inspect.ProxyViews(f.Objects, by.pool), func(v *proxystate.Proxy) bool { return !v.Serving() })
 	if len(proxies) == 0 {

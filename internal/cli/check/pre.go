@@ -27,7 +27,8 @@ type PreReport struct {
 	role minversion.Role
 }
 
-// WriteText prints the checks and their conclusion.
+// WriteText prints the results of "fairlead check --pre", which runs before the installation, and concludes
+// whether the cluster can be a hub or a tenant.
 func (r *PreReport) WriteText(w io.Writer) error {
 	if err := r.Report.WriteText(w); err != nil {
 		return err

@@ -107,6 +107,8 @@ func expandRole(objects []*unstructured.Unstructured, kind, name, namespace stri
 	return out
 }
 
+// toStrings returns the strings in a list of an unstructured object, such as the verbs of an RBAC rule. It
+// returns nil if v is not a list.
 func toStrings(v any) []string {
 	all, _ := v.([]any)
 	var out []string
@@ -118,7 +120,9 @@ func toStrings(v any) []string {
 	return out
 }
 
-// reviewAccess checks each required permission with a SubjectAccessReview.
+// reviewAccess asks the API server, with SubjectAccessReviews, whether the identities of Fairlead's components
+// have the permissions that their roles should grant. It returns the missing ones for each identity. Forbidden
+// in a result means that the CLI's user may not create reviews, so the answer is unknown.
 func (a *inspector) reviewAccess(ctx context.Context, requirements []requirement) ([]Permissions, error) {
 	type review struct{ need, attribute int }
 	var reviews []review

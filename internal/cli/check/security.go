@@ -269,7 +269,8 @@ func (r *Report) checkHostnameConflict(t *v1alpha1.Tenant) {
 	})
 }
 
-// checkQuota reports quotas that are too high to have an effect. The API server defaults unset ones.
+// checkQuota warns about quotas of t that are so high that the tenant could exhaust the hub. It does not look
+// at usage. Unset quotas are safe, because the API server defaults them.
 func (r *Report) checkQuota(t *v1alpha1.Tenant) {
 	q := t.Spec.Quota
 	if q == nil {

@@ -35,7 +35,8 @@ func (l *Line) compare(o *Line) int {
 	return cmp.Or(cmp.Compare(l.Namespace, o.Namespace), cmp.Compare(l.Name, o.Name))
 }
 
-// WriteText prints the plan or result of a cleanup.
+// WriteText prints the plan or result of "fairlead manager cleanup", which removes the hooks and annotations
+// that an uninstalled manager left on Machines and Nodes.
 func (l *Result) WriteText(w io.Writer) error {
 	p := output.NewPrinter(w)
 	var rows [][]string

@@ -45,6 +45,8 @@ type Scenario struct {
 	Sections map[string]string
 }
 
+// readScenario parses the txtar file of a golden test. It keeps the leading comment and the order of the
+// sections, so that Check can rewrite the file with -update.
 func readScenario(t *testing.T, path string) *Scenario {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -66,7 +68,8 @@ func readScenario(t *testing.T, path string) *Scenario {
 	return s
 }
 
-// Check compares got with the "want" section, or rewrites that section with -update.
+// Check compares got with the "want" section, or rewrites that section with -update. It also fails if got
+// contains a tunnel alias from the fixtures, because the CLI must show a Pod's own address instead.
 func (s *Scenario) Check(t *testing.T, got string) {
 	t.Helper()
 	if strings.Contains(got, "240.1.0.") || strings.Contains(got, "fd1b:7a4c:") {
@@ -93,6 +96,7 @@ func (s *Scenario) Check(t *testing.T, got string) {
 	}
 }
 
+// documents parses the YAML documents of a test fixture or scenario section, and skips empty ones.
 func documents(t *testing.T, text string) []*unstructured.Unstructured {
 	t.Helper()
 	var out []*unstructured.Unstructured
@@ -193,6 +197,8 @@ func BaseObjects(t *testing.T) *inspect.Objects {
 	return new(Scenario).Objects(t)
 }
 
+// merge returns the fixture object u with change applied as a JSON merge patch, so that a scenario lists only
+// the fields in which it differs from the shared fixtures.
 func merge(t *testing.T, u, change *unstructured.Unstructured) *unstructured.Unstructured {
 	t.Helper()
 	a, err := json.Marshal(u)

@@ -115,7 +115,8 @@ func (o *clusterFlags) loadWorkloadCluster() (*rest.Config, string, error) {
 	return o.load(o.kubeconfig, o.context)
 }
 
-// load returns a configuration that retries failed requests, and the namespace of the kubeconfig context.
+// load returns a configuration that retries failed requests, and the namespace of the kubeconfig context. Shell
+// completion, during which o.running is nil, gets a short timeout and no retries instead.
 func (o *clusterFlags) load(kubeconfig, contextName string) (*rest.Config, string, error) {
 	cfg, namespace, err := kubeclient.LoadConfigAndNamespace(kubeconfig, contextName, "cli")
 	if err != nil {

@@ -33,6 +33,9 @@ func (o *installFlags) addServer(c *cobra.Command) {
 		"HTTP proxy through which the agent or proxy reaches the hub, or none (default: that of the hub's kubeconfig, without --server)")
 }
 
+// addTenantOptions adds the flags that configure a Tenant, which "join" and "token create tenant" share.
+// defaultCIDRs ends the help of --target-cidr. o.Tunnel stays nil without --tunnel, so that an existing Tenant
+// keeps its setting.
 func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs string) {
 	c.Flags().StringSliceVar(&o.TargetCIDRs, "target-cidr", nil, "networks in which the tenant can have targets"+defaultCIDRs)
 	c.Flags().StringVar((*string)(&o.TargetType), "target-type", "", "where proxies send traffic, NodePort or Pod (default: NodePort)")

@@ -86,6 +86,8 @@ Exit codes:
 	return withUsageExitCode(c)
 }
 
+// writeClasses saves the IngressClasses and IngressClassParameters that replace ingress-nginx to the file in
+// --write-classes, if that is set. The report's results assume that the user applies them.
 func (o *migrateFlags) writeClasses(r migrate.Report) error {
 	if o.classesFile == "" {
 		return nil

@@ -22,7 +22,9 @@ func (o *remoteHubFlags) add(c *cobra.Command) {
 	f.StringVar(&o.namespace, "hub-namespace", "", "the management cluster's namespace in the hub (default: the namespace in --hub-kubeconfig)")
 }
 
-// read returns the management cluster's objects in the hub, or nil if no hub was specified.
+// read serves "explain loadbalancer" in a Cluster API management cluster that is separate from the hub, and has
+// only a copy of the status. It reads that cluster's namespace in the hub, so that the command can also check
+// the hub's side. It returns nil if the flags name no hub.
 func (o *remoteHubFlags) read(ctx context.Context, clusters *clusterFlags) (*explain.RemoteHub, error) {
 	if o.kubeconfig == "" && o.context == "" {
 		if o.namespace != "" {

@@ -19,7 +19,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// NewRoot returns the root command with all shared subcommands.
+// NewRoot returns the root command with the subcommands that the fairlead binary and the kubectl plugin share.
+// Each binary adds its own.
 func NewRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "fairlead",

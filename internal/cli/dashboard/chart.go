@@ -38,6 +38,7 @@ type lineSpec struct {
 	value       func(telemetry.Rates) float64
 }
 
+// chartSpecs defines the dashboard's charts of traffic over time: their titles, axes and lines.
 func chartSpecs() []chartSpec {
 	return []chartSpec{
 		{

@@ -65,7 +65,9 @@ func (m trackedTarget) find(o *inspect.Objects) (targetRef, bool) {
 	return targetRef{}, false
 }
 
-// find returns the selected targets, or an error that wraps ErrCannotDrain.
+// find resolves the arguments of "fairlead drain node" or "fairlead drain target" to entries of TargetGroups.
+// If they do not exist or cannot be drained that way, the error wraps ErrCannotDrain and tells the user what to
+// do instead.
 func (t Targets) find(o *inspect.Objects) ([]targetRef, error) {
 	if t.Node != "" {
 		g, i := inspect.FindTarget(o, t.Namespace, t.Node)
@@ -104,6 +106,8 @@ func (t Targets) find(o *inspect.Objects) ([]targetRef, error) {
 	return []targetRef{{g, i}}, nil
 }
 
+// targetNames lists the targets of g for the error about an unknown target name. It returns "none" for an empty
+// group, so the result is only for display.
 func targetNames(g *v1alpha1.TargetGroup) []string {
 	if len(g.Spec.Targets) == 0 {
 		return []string{"none"}

@@ -92,7 +92,9 @@ func resolveKind(h *inspect.Hub, of targetstate.Kind) (schema.GroupVersionKind, 
 	return kind, nil
 }
 
-// listMachines lists the Machines in a namespace, or all Nodes.
+// listMachines lists the objects from which the manager generates a TargetGroup: the Cluster API Machines in a
+// namespace, or all Nodes of the hub. Such a target is drained through an annotation on its Machine or Node, so
+// a missing permission is an error.
 func listMachines(ctx context.Context, h *inspect.Hub, of targetstate.Kind, namespace string) ([]*unstructured.Unstructured, error) {
 	kind, err := resolveKind(h, of)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
-// Plan computes how draining the targets would affect each LoadBalancer.
+// Plan computes how draining the targets would affect each LoadBalancer and Route, and changes nothing.
+// "fairlead drain" prints the result for --dry-run, and uses it to reject an unsafe drain.
 func Plan(o *inspect.Objects, t Targets) (Result, error) {
 	refs, err := t.find(o)
 	if err != nil {

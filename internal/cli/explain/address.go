@@ -158,7 +158,8 @@ func requestsAddress(l *clusterv1.LoadBalancer, a netip.Addr) bool {
 	return slices.ContainsFunc(l.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
 }
 
-// poolStage reports which AddressPool contains the address.
+// poolStage reports, for "explain address", which AddressPool contains a and whether a is reserved for a former
+// holder. If several pools contain it, the stage shows the oldest and warns of the overlap.
 func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 	r := output.Stage{Name: "pool", State: output.Broken, Reason: clusterv1.ReasonAddressNotInPool}
 	if o.IsForbidden("addresspools") {
@@ -201,7 +202,8 @@ func poolStage(o *inspect.Objects, a netip.Addr) output.Stage {
 	return r
 }
 
-// allocationStage reports whether the address is allocated. entry is its Address object, or nil.
+// allocationStage reports whether the address is allocated. entry is its Address object, or nil. If it is not,
+// the stage also lists the proxies that still serve it although the hub has no record of that allocation.
 func allocationStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) output.Stage {
 	r := output.Stage{Name: "allocation", State: output.Broken}
 	if entry == nil || entry.Spec.Phase != v1alpha1.AddressAllocated {

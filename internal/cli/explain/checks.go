@@ -37,7 +37,9 @@ func targetReports(o *inspect.Objects, g *v1alpha1.TargetGroup, i int) []targetR
 	return out
 }
 
-// checksStage reports the health check results for target i of g.
+// checksStage reports, for "explain node", which proxies find that target i of g fails its health check. Failed
+// checks of single Services do not count, because they are expected on a Node without a Pod of that Service. A
+// user who cannot read the proxies' reports gets the summary in the TargetGroup's status.
 func checksStage(o *inspect.Objects, g *v1alpha1.TargetGroup, i int) output.Stage {
 	r := output.Stage{Name: "checks", State: output.OK}
 	m := inspect.TargetStatus(g, i)

@@ -249,7 +249,9 @@ func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.Namespa
 	return r
 }
 
-// loadBalancerStages checks the spec, class, address, proxies and targets of l, in that order.
+// loadBalancerStages checks the spec, class, address, proxies and targets of l, in that order. Each stage is
+// one line of "fairlead explain". After a rejected spec or a missing address, the later stages are shown as
+// skipped, so that the output points to the first cause.
 func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Stage {
 	accepted := acceptedStage(o, l)
 	stages := []output.Stage{accepted}
@@ -425,7 +427,8 @@ func describeAllocation(a *v1alpha1.Address) string {
 	return a.Spec.Address
 }
 
-// publishedStage checks that the Service shows the LoadBalancer's addresses.
+// publishedStage is the step of "explain service" that checks whether the agent has copied the addresses of l
+// from the hub to the Service. It is skipped if the Service was not read, or if l has no address yet.
 func publishedStage(o *inspect.Objects, namespace string, key types.NamespacedName, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "published", State: output.Skipped}
 	s := findService(o, key)

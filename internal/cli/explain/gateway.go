@@ -231,7 +231,9 @@ func warnOfListener(s *output.Stage, name gwv1.SectionName, conditions []metav1.
 	}
 }
 
-// routeParentStages returns a stage for each parent of r that Fairlead serves.
+// routeParentStages reports, for "fairlead explain", whether each parent of a Gateway API route has accepted
+// and programmed it, according to the status that the agent wrote. It ignores the parents of other controllers,
+// and returns a failed stage if none remains.
 func routeParentStages(kind string, r *inspect.GatewayRoute, key types.NamespacedName) (stages []output.Stage) {
 	for _, parent := range r.Status.Parents {
 		if parent.ControllerName != v1alpha1.GatewayController {
@@ -267,7 +269,8 @@ func routeParentStages(kind string, r *inspect.GatewayRoute, key types.Namespace
 	}}
 }
 
-// requireConditions makes s fail with the first of the given conditions that is stale or not true.
+// requireConditions sets the stage s of a Gateway API object from the first of the condition types in kinds
+// that is not true. A missing, outdated or pending condition makes s wait, and any other makes it broken.
 func requireConditions(s *output.Stage, list []metav1.Condition, generation int64, kinds ...string) {
 	for _, kind := range kinds {
 		c := inspect.CurrentCondition(list, kind, generation)

@@ -63,6 +63,8 @@ func stateOfMachine(t *clusterv1.TargetStatus) output.State {
 	return output.Waiting
 }
 
+// machineText formats a target in a LoadBalancer's status, such as a Cluster API Machine, as a detail line of
+// "fairlead explain".
 func machineText(t *clusterv1.TargetStatus) string {
 	text := strings.TrimSpace(t.Name+" "+t.Address) + " " + t.State
 	if t.Reason != "" {

@@ -55,7 +55,8 @@ func findNode(o *inspect.Objects, name string) *corev1.Node {
 	return o.Nodes[i]
 }
 
-// nodeStage checks whether the Node qualifies as a target, using the agent's rules.
+// nodeStage is the first step of "explain node". It checks whether the Node in the tenant cluster qualifies as
+// a target, using the agent's rules. n is nil if the Node does not exist or that cluster was not read.
 func nodeStage(o *inspect.Objects, name string, n *corev1.Node) output.Stage {
 	r := output.Stage{Name: "node", State: output.Broken}
 	switch {
@@ -96,7 +97,9 @@ func nodeStage(o *inspect.Objects, name string, n *corev1.Node) output.Stage {
 	return r
 }
 
-// targetStage checks that the Node's target in the hub is valid and up to date.
+// targetStage checks, for "explain node", that the agent has synced the Node to the hub as a valid and current
+// target, which is entry i of g. g is nil if the hub has no such target, and n is nil if the Node was not read
+// from the tenant cluster.
 func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *v1alpha1.TargetGroup, i int) output.Stage {
 	r := output.Stage{Name: "target", State: output.Broken}
 	if inspect.HasTunnel(o.TenantOf(namespace)) && (g == nil || g.Spec.Targets[i].TunneledAddress != "") {

@@ -67,7 +67,8 @@ func TraceLoadBalancer(o *inspect.Objects, key types.NamespacedName) *Path {
 	return p.sorted()
 }
 
-// TraceRoute returns the Path of a Route, or nil if it does not exist.
+// TraceRoute returns the addresses, proxies and targets through which a Route's traffic passes, each with its
+// state, for the dashboard's drawing. It sends no traffic, and returns nil if the Route does not exist.
 func TraceRoute(o *inspect.Objects, key types.NamespacedName) *Path {
 	i := slices.IndexFunc(o.Routes, func(r *v1alpha1.Route) bool { return r.Namespace == key.Namespace && r.Name == key.Name })
 	if i < 0 {

@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// programmedStage reports the Programmed condition of l and its current state on each proxy.
+// programmedStage reports the Programmed condition of l and its current state on each proxy. The condition
+// alone can mislead a user of "fairlead explain", because it stays true if proxies fail later.
 func programmedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "programmed", State: output.Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)}
 	c := inspect.CurrentCondition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)

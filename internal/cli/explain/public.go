@@ -22,7 +22,9 @@ func IsHostname(s string) bool {
 	return dot > 0 && len(validation.IsDNS1123Subdomain(s)) == 0 && unicode.IsLetter(rune(s[dot+1]))
 }
 
-// PublicHostname is like Address for the hostname of a load balancer.
+// PublicHostname implements "explain address" for the hostname of a load balancer, such as a cloud's, rather
+// than a host of a Route. If the name leads to an address from a pool, it explains that address. Otherwise it
+// reports on the LoadBalancer whose status has the name.
 func PublicHostname(o *inspect.Objects, name string) Explanation {
 	if a, ok := allocatedBehind(o, name); ok {
 		return explainAddress(o, name, a)

@@ -261,7 +261,9 @@ func describeInTenant(kind string, key types.NamespacedName) string {
 	return fmt.Sprintf("Run %s in the tenant cluster. Its %s give the cause.", command, reportedIn)
 }
 
-// backendEvidence reports the targets of b according to the status of their TargetGroups.
+// backendEvidence returns the detail line of "fairlead explain" that says how many targets of the Route's
+// backend b are active. A TargetGroup's status lists only the inactive targets, so a target without an entry is
+// active.
 func backendEvidence(o *inspect.Objects, r *v1alpha1.Route, b v1alpha1.RouteBackend) output.Evidence {
 	only := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}
 	var active, inactive []string

@@ -40,7 +40,9 @@ func targetsRouteOrParent(kind string, r *inspect.GatewayRoute) targetFilter {
 	}
 }
 
-// policyStages returns a stage for each RoutePolicy with a target that passes the filter.
+// policyStages shows, in the explanation of a Gateway or route, the RoutePolicies that apply to it, with one
+// stage for each. filter selects among a policy's targetRefs. A last stage names the namespaces whose policies
+// the user cannot list.
 func policyStages(o *inspect.Objects, filter targetFilter) (stages []output.Stage) {
 	for _, p := range o.RoutePolicies {
 		var targets []string
@@ -64,7 +66,9 @@ func policyStages(o *inspect.Objects, filter targetFilter) (stages []output.Stag
 	return stages
 }
 
-// policyStage only warns of a policy's problems. If they stop traffic, the target's own stage fails.
+// policyStage describes a RoutePolicy and whether the agent has accepted it. targets names the Gateways or
+// routes to which it attaches. Its problems are only warnings: if they stop traffic, the stage of that Gateway
+// or route fails.
 func policyStage(p *policyv1.RoutePolicy, targets []string) output.Stage {
 	key := types.NamespacedName{Namespace: p.Namespace, Name: p.Name}
 	s := output.Stage{

@@ -194,6 +194,8 @@ func describeRule(rule *lb.Rule, inherited lb.Features) string {
 	return text
 }
 
+// describeDestination says where an HTTP rule sends its requests, for the list of rules in "fairlead explain".
+// Where a backend is missing, it names the status that clients get instead.
 func describeDestination(rule *lb.Rule) string {
 	switch {
 	case rule.Redirect != nil:

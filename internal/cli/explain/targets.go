@@ -17,7 +17,9 @@ import (
 // maxListedTargets is the maximum number of healthy targets that are listed by name.
 const maxListedTargets = 5
 
-// targetsStage reports which targets of l receive connections.
+// targetsStage reports which targets of l receive connections. If Fairlead's proxies check the targets, it
+// evaluates their results for "fairlead explain". For other backends, it shows the health that the backend
+// reports, if any.
 func targetsStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "targets", State: output.Skipped}
 	switch o.BackendOf(l).Health {

@@ -130,7 +130,9 @@ func (e *Explanation) Connect(ctx context.Context, o *inspect.Objects, namespace
 	e.conclude()
 }
 
-// try connects to c.Address and sets c.Source. It sends no data.
+// try tests for "explain service" whether this host can open a TCP connection to c.Address, and sets c.Source.
+// It sends no data. It waits briefly for an early close, because the builtin data plane accepts a connection
+// before it has reached a target.
 func (c *Connection) try(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: connectTimeout}
 	// Find this host's source address by connecting a UDP socket. This sends no packets, and works

@@ -27,7 +27,9 @@ type ProxyHealth struct {
 	affectsAll bool
 }
 
-// HealthOf evaluates a proxy's process, its announcement and its traffic.
+// HealthOf combines everything that is wrong with one proxy, so that the CLI's commands report it once and
+// agree. Besides the state of the process, it compares the proxy with its peers, to find addresses that it has
+// yielded, and failed connections or unreachable targets that are its own fault.
 func HealthOf(o *Objects, v *proxystate.Proxy) *ProxyHealth {
 	p := o.Proxy(v.Name)
 	h := &ProxyHealth{}

@@ -191,7 +191,8 @@ func (h *Hub) ReadProxies(ctx context.Context) (*Objects, error) {
 	return o, h.readLeases(ctx, o)
 }
 
-// ReadAll reads the Fairlead objects in all namespaces.
+// ReadAll reads the Fairlead objects in all namespaces. It takes the view of the whole hub that "status",
+// "check" and the dashboard evaluate, which includes the Leases and the placement of the manager's Pods.
 func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	o := &Objects{}
 	if err := h.readObjects(ctx, o, metav1.NamespaceAll); err != nil {

@@ -33,7 +33,9 @@ func ManagerPlacement(o *Objects) (output.Stage, bool) {
 	}, true
 }
 
-// readManagerPlacement sets o.UnschedulableManager and o.SharedManagerNode, if the user can list Pods and Nodes.
+// readManagerPlacement finds out whether the manager would survive the failure of a Node, for the warning of
+// ManagerPlacement. It records in o a manager Pod that cannot be scheduled, and the Node that runs all replicas
+// although another could run one. It records nothing that the user has no permission to list.
 func (h *Hub) readManagerPlacement(ctx context.Context, o *Objects) error {
 	pods := &corev1.PodList{}
 	managers := client.MatchingLabels{"app.kubernetes.io/name": "fairlead", "app.kubernetes.io/component": "manager"}

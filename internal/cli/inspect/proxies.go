@@ -47,7 +47,9 @@ func ProxyView(o *Objects, p *v1alpha1.Proxy) *proxystate.Proxy {
 	return proxystate.NewProxy(p, observed)
 }
 
-// ProxyState returns a proxy's state, a description and, if known, the time of the last transition.
+// ProxyState tells the CLI whether a proxy's process is in service, live and ready. It returns the state, a
+// description and, if known, the time of the last transition. It ignores faults in the proxy's traffic, which
+// HealthOf adds.
 func ProxyState(o *Objects, v *proxystate.Proxy) (output.State, string, *metav1.Time) {
 	p, lease := o.Proxy(v.Name), o.Lease(v1alpha1.SystemNamespace, v.Name)
 	ago, renewed := o.LeaseAge(lease)
@@ -157,7 +159,9 @@ func ProxyHubStage(o *Objects, p *v1alpha1.Proxy) output.Stage {
 	return r
 }
 
-// ProxyKernelStages describes each feature that the host of a proxy in service lacks.
+// ProxyKernelStages returns a finding for each kernel feature that a proxy reports as missing on its host, and
+// one if the proxy cannot serve tunnels. A missing optional feature is only a warning. A proxy that is out of
+// service has no findings.
 func ProxyKernelStages(p *v1alpha1.Proxy, v *proxystate.Proxy) []output.Stage {
 	if v.OutOfService {
 		return nil

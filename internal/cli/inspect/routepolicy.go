@@ -14,7 +14,9 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// readRoutePolicies adds the RoutePolicies of the namespaces to o. Their CRD is optional.
+// readRoutePolicies adds the tenant cluster's RoutePolicies in the namespaces to o, so that "explain" can show
+// those of a Gateway or route. Their CRD is optional. A namespace that the user cannot read is recorded in o,
+// so that the output does not suggest that it has no policies.
 func (t *Tenant) readRoutePolicies(ctx context.Context, namespaces sets.Set[string], o *Objects) error {
 	for _, namespace := range sets.List(namespaces) {
 		list := &unstructured.UnstructuredList{}

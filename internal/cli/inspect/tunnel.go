@@ -23,7 +23,9 @@ func HasTunnel(t *v1alpha1.Tenant) bool {
 	return t != nil && (t.Spec.Tunnel || t.Status.Tunnel != nil)
 }
 
-// TunnelStage evaluates the tunnel of t. It returns false if t has none that should be connected.
+// TunnelStage turns the TunnelConnected condition of t into a finding for "status", "check" and "explain". A
+// disconnected tunnel is only a warning if proxies reach all targets without it. The result is false if t has
+// no tunnel that should be connected.
 func TunnelStage(o *Objects, t *v1alpha1.Tenant) (output.Stage, bool) {
 	if !HasTunnel(t) || t.Spec.Suspend || !t.InEffect() {
 		return output.Stage{}, false

@@ -119,6 +119,8 @@ func (c *class) translateDefaultBackend(reference string) {
 	c.spec.DefaultBackend = &ingressv1.ServiceReference{Namespace: namespace, Name: name}
 }
 
+// splitReference parses a NAMESPACE/NAME reference to a Secret or Service in the settings of ingress-nginx,
+// such as --default-backend-service. validateName checks the name, whose rules depend on the kind.
 func splitReference(reference string, validateName func(string) []string) (namespace, name string, _ error) {
 	if err := checkSubstituted(reference); err != nil {
 		return "", "", err

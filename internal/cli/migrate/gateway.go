@@ -97,6 +97,8 @@ func gatewayResult(verdicts map[string]*gateway.Verdict, title string) GatewayRe
 	return r
 }
 
+// writeGatewayResults prints, for "migrate check", whether each Gateway, route and policy can move to Fairlead.
+// A "See" line names another object whose findings also count toward this one's state.
 func writeGatewayResults(p *output.Printer, results []GatewayResult) {
 	for _, r := range results {
 		p.Line("%s %s: %s", r.Kind, r.Name, r.State)

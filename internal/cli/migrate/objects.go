@@ -53,7 +53,9 @@ func (o *Objects) configMap(name string) *corev1.ConfigMap {
 	return nil
 }
 
-// ReadCluster reads the objects of all namespaces. Of Secrets, it reads only the metadata.
+// ReadCluster reads the input of "migrate check" from all namespaces of a cluster, which need not run Fairlead.
+// The Deployments and DaemonSets reveal the ingress-nginx controllers and their flags. Of Secrets, it reads
+// only the metadata.
 func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 	var (
 		ingresses   networkingv1.IngressList

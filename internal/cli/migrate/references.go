@@ -43,7 +43,9 @@ func (o *Objects) readClassParameters(ctx context.Context, c client.Reader) erro
 	return nil
 }
 
-// referenceFindings checks the ConfigMaps and the Service that the annotations of c name.
+// referenceFindings reports, for "migrate check", problems with the objects that the annotations of the Ingress
+// c name: its ConfigMaps of headers, and its default-backend Service. A missing Service counts only if the
+// input is a cluster rather than files.
 func (h *hostCheck) referenceFindings(c *candidate) []Finding {
 	var findings []Finding
 	configMaps := ingressnginx.ConfigMaps{}

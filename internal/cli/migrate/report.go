@@ -94,7 +94,9 @@ type Report struct {
 	Skipped []Skipped `json:"skipped,omitempty"`
 }
 
-// Check returns the verdicts for the hosts and the Services of type LoadBalancer in objects.
+// Check computes the report of "migrate check": whether each ingress-nginx host, Gateway and Service of type
+// LoadBalancer can move to Fairlead unchanged, changes its behavior, or is blocked. The report also has the
+// classes that replace ingress-nginx, and notes on what was not checked.
 func Check(objects *Objects) Report {
 	plan := planClasses(objects)
 	hosts, moves := checkHosts(objects, plan.classes)

@@ -92,6 +92,9 @@ func writeSkipped(p *output.Printer, groups []Skipped) {
 	}
 }
 
+// countSkipped counts the inputs that "migrate check" did not evaluate, such as unrendered Helm charts. An
+// important one may hold or change an Ingress, a route or a controller, so it makes the check fail as
+// incomplete.
 func countSkipped(groups []Skipped) (total, important int) {
 	for _, group := range groups {
 		total += group.Count
@@ -104,6 +107,8 @@ func countSkipped(groups []Skipped) (total, important int) {
 	return total, important
 }
 
+// writeSkippedSummary prints how many inputs "migrate check" did not evaluate, such as unrendered Helm charts,
+// and warns if they may hide something that blocks the migration.
 func writeSkippedSummary(p *output.Printer, groups []Skipped) {
 	total, important := countSkipped(groups)
 	if total > 0 {

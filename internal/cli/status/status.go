@@ -19,7 +19,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Summarize turns the hub's objects into an overview.
+// Summarize turns the hub's objects into the overview of "fairlead status", with the most severe problems
+// first. It omits the problems of other objects that only repeat the fault of a proxy.
 func Summarize(o *inspect.Objects) Overview {
 	failed := func(resource string) bool { return slices.Contains(o.Failed, resource) }
 	v := Overview{Forbidden: slices.DeleteFunc(slices.Clone(o.Forbidden), failed)}

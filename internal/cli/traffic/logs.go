@@ -24,7 +24,8 @@ type Logs struct {
 	Out, ErrOut io.Writer
 }
 
-// Run prints entries until ctx is done or the Duration has passed.
+// Run implements "fairlead logs". It prints the live access log of an object until ctx is done or the Duration
+// has passed. Entries pass through a bounded buffer, so slow output drops lines instead of blocking the stream.
 func (l Logs) Run(ctx context.Context, source Source) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -79,6 +80,8 @@ func (l Logs) receive(ctx context.Context, source Source, buffer *telemetry.LogB
 	})
 }
 
+// print prints a batch of access log entries, sanitized because they contain text from HTTP clients. Warnings
+// go to ErrOut, so that Out has only entries.
 func (l Logs) print(batch telemetry.LogBatch) error {
 	for _, entry := range batch.Entries {
 		if err := l.printEntry(entry.Sanitized()); err != nil {
@@ -96,6 +99,8 @@ func (l Logs) print(batch telemetry.LogBatch) error {
 	return nil
 }
 
+// printEntry prints one HTTP request of the access log, as JSON or as a line of text. The line ends with the
+// target that got the request, and with the reason if Fairlead answered it itself.
 func (l Logs) printEntry(e telemetry.LogEntry) error {
 	if l.JSON {
 		return output.WriteJSONLine(l.Out, e)

@@ -29,7 +29,8 @@ type Top struct {
 	Out, ErrOut io.Writer
 }
 
-// Run prints one snapshot, or with Watch continues until ctx is done.
+// Run implements "fairlead top". It prints the current traffic rates once or, with Watch, until ctx is done.
+// With Watch, it reconnects if the stream breaks.
 func (t Top) Run(ctx context.Context, source Source) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -63,6 +64,7 @@ func (t Top) Run(ctx context.Context, source Source) error {
 	return writeErr
 }
 
+// print prints one update of "fairlead top". With Redraw, the table replaces the previous one on the terminal.
 func (t Top) print(snapshot telemetry.Snapshot) error {
 	if t.JSON {
 		return output.WriteJSONLine(t.Out, snapshot)
@@ -109,6 +111,8 @@ func (t Top) writeTable(p *output.Printer, snapshot telemetry.Snapshot) {
 	}
 }
 
+// row returns the cells of one object in the table of "fairlead top", in the order of writeTable's header. The
+// latency is empty if none was measured, as at layer 4.
 func (t Top) row(o telemetry.ObjectRates) []string {
 	var row []string
 	if t.ShowTenants {

@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// Apply implements dataplane.Dataplane. It applies additions and updates before removals.
+// Apply implements dataplane.Dataplane. Connections read the configuration while it changes, so Apply publishes
+// new groups, pools and frontends before it retires old ones. It then ends the open sessions that the new
+// configuration forbids.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
@@ -315,6 +317,9 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) int {
 	return len(opened)
 }
 
+// outcome builds the result of Apply. It lists the ports that still cannot be served, for example because
+// another process has bound them, so that the proxy can report them. opened counts the listeners that this
+// Apply opened: a successful retry is a change even if the configuration is the same.
 func (d *Dataplane) outcome(c lb.Changes, opened int) dataplane.Outcome {
 	o := dataplane.Outcome{Result: dataplane.None}
 	if !c.Empty() || opened > 0 {

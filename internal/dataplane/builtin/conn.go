@@ -27,7 +27,9 @@ type conn struct {
 	upstream *sock
 }
 
-// serve proxies an accepted connection until it ends.
+// serve proxies an accepted TCP connection to a target until it ends. It resets the client if the port was
+// removed, the source ranges exclude the client, or no target can be reached. Meanwhile, the connection is
+// registered with its frontend and its target, so that a drain can count it and abort it.
 func (d *Dataplane) serve(l *listener, c *conn) {
 	defer d.running.Done()
 	client := c.client
@@ -71,7 +73,9 @@ func (c *conn) clientAddr() netip.Addr { return c.from.Addr() }
 func (c *conn) isClosed() bool         { return c.closed.Load() }
 func (c *conn) frontend() *frontend    { return c.front }
 
-// dial connects to a target and sends the PROXY protocol header if one is configured.
+// dial connects a TCP client to target m, and sends the PROXY protocol header if one is configured. On
+// success, c counts as one of m's open connections. The result is a metric label, or declined if m has started
+// to drain or c was aborted, neither of which is a failure of the target.
 func (c *conn) dial(d *Dataplane, m *target, to netip.AddrPort) (result string) {
 	if !m.admit(&c.targetLink) {
 		return declined

@@ -114,7 +114,10 @@ func (d *Dataplane) tryTargets(c dialer, from netip.AddrPort, p *poolConfig, s *
 	return nil
 }
 
-// dial makes one attempt to connect client c to target m and reports whether it succeeded.
+// dial makes one attempt to connect client c to target m and reports whether it succeeded. It charges the
+// attempt to a, which limits how many targets one client tries. A target that was already tried, or that has
+// started to drain, costs no attempt. If the client's connection was aborted, dial cancels the remaining
+// attempts.
 func (d *Dataplane) dial(c dialer, m *target, port uint16, a *attempts) bool {
 	if a.has(m) {
 		return false

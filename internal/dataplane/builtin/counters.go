@@ -74,7 +74,9 @@ func (c *portCounters) sendDatagram(size int) {
 
 var _ telemetry.CounterReader = (*Dataplane)(nil)
 
-// ReadCounters implements telemetry.CounterReader. Bytes are payload, and packets are UDP datagrams.
+// ReadCounters implements telemetry.CounterReader. It returns the running totals of each load balancer port
+// that has had traffic, which the proxy polls for the tenants' traffic metrics. Bytes are payload, and packets
+// are UDP datagrams.
 func (d *Dataplane) ReadCounters(context.Context) ([]telemetry.Sample, error) {
 	if !d.configured.Load() {
 		return nil, dataplane.ErrNotConfigured

@@ -89,6 +89,9 @@ func (f *flow) setUpstream(upstream *os.File) bool {
 	return true
 }
 
+// dialUDP opens the socket through which one client's UDP flow reaches its target. The socket is connected, so
+// it receives only that target's replies and ICMP errors. dialUDP sends nothing, so it succeeds even if the
+// target is down.
 func dialUDP(to netip.AddrPort) (*os.File, error) {
 	family, address := sockaddr(to)
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -109,6 +112,8 @@ func sockaddr(a netip.AddrPort) (family int, s unix.Sockaddr) {
 	return unix.AF_INET6, &unix.SockaddrInet6{Addr: a.Addr().As16(), Port: int(a.Port()), ZoneId: zoneOf(a.Addr())}
 }
 
+// zoneOf returns the index of the network interface that an IPv6 address names, as in fe80::1%eth0, for use in
+// a socket address. It returns 0 if there is none. This zone is unrelated to a target's topology zone.
 func zoneOf(a netip.Addr) uint32 {
 	if a.Zone() == "" {
 		return 0
@@ -186,7 +191,10 @@ func (d *Dataplane) failFlow(f *flow, err error) {
 	f.abort()
 }
 
-// relayReplies forwards datagrams from the target to the client until the flow is idle or aborted.
+// relayReplies forwards datagrams from the target to the client until the flow is idle or aborted. Each UDP
+// flow runs it in a goroutine, which also releases the flow's share of the limits and drain counts at the end.
+// A read error, such as an ICMP error from the target, ends the flow, so that the client's next datagram
+// selects a target again.
 func (d *Dataplane) relayReplies(f *flow) {
 	defer d.running.Done()
 	if f.front.config.Load().TunnelEntry {

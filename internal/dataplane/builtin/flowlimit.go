@@ -56,6 +56,9 @@ func (t *tenantFlows) evictionCandidate() *flow {
 	return q.flow
 }
 
+// evictionCandidate chooses which UDP flow to end when this listener is at its flow limit and a new flow needs
+// room. From a random sample, it takes the longest-idle flow of the client that has the most, so that a
+// flooding client loses its own flows first. It returns nil if there is no open flow.
 func (u *udpSocket) evictionCandidate() *flow {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -34,6 +34,9 @@ type frontendConfig struct {
 	pool *pool
 }
 
+// newFrontend creates the state that tracks the connections from load balancer port f to pool p, so that they
+// can drain when the port is removed or stops using p. A port that splits its traffic has one for each pool,
+// and they share counters. It opens no socket. The caller must hold d.mu.
 func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool, counters *portCounters) *frontend {
 	n := &frontend{
 		id:       f.ID,

@@ -36,6 +36,8 @@ func (v *groupView) hasAny(addresses map[netip.Addr]struct{}) bool {
 	return false
 }
 
+// group returns the runtime state of a target group, and creates an empty one if necessary. A pool that refers
+// to a missing group therefore just has no targets. The caller must hold d.mu.
 func (d *Dataplane) group(k groupKey) *group {
 	g := d.groups[k]
 	if g == nil {

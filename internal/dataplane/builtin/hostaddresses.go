@@ -74,7 +74,9 @@ func (a *hostAddresses) removeLocked(addr netip.Addr) {
 	a.log.Info("removed address from host", "address", addr.String())
 }
 
-// ensure adds an address to this host if it is not already present.
+// ensure adds a load balancer address to this host if it is missing, so that a listener can bind it. The
+// address's other ports are blocked first, because they would expose the host's daemons. ensure takes over an
+// address that a previous proxy process added, and leaves one from another program alone.
 func (a *hostAddresses) ensure(addr netip.Addr) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -20,6 +20,9 @@ type idleListeners struct {
 	byFD map[int32]*acceptor
 }
 
+// newIdleListeners creates an empty epoll set, in which one goroutine waits for the clients of all TCP
+// listeners that are quiet at the moment. That saves the memory of a goroutine for each listener. The
+// descriptor is non-blocking, so that Go's poller can wait on it.
 func newIdleListeners() (*idleListeners, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {

@@ -183,7 +183,9 @@ func (d *Dataplane) acceptUntilIdle(ln *acceptor) {
 	}
 }
 
-// accept accepts clients until the listener is closed or its deadline has passed.
+// accept accepts the TCP clients of a listener that a client has woken, until the listener is closed or its
+// read deadline has passed. The caller then returns it to d.idle, where it waits without a goroutine. After an
+// error such as running out of file descriptors, accept pauses, so that it does not spin.
 func (d *Dataplane) accept(ln *acceptor) {
 	l := ln.listener
 	pause := initialBackoff

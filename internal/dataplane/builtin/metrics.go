@@ -86,6 +86,8 @@ type targetMetrics struct {
 	connects map[string]prometheus.Counter
 }
 
+// target returns the counters of connection attempts to a target, and creates them if necessary. All addresses
+// of the target share them, so each call takes a reference, which the caller must release.
 func (m *metrics) target(tenant lb.TenantID, name string) *targetMetrics {
 	key := [2]string{string(tenant), name}
 	m.mu.Lock()
@@ -102,6 +104,8 @@ func (m *metrics) target(tenant lb.TenantID, name string) *targetMetrics {
 	return t
 }
 
+// release drops a reference from metrics.target, once a removed target has no connections left. The last
+// release deletes the target's time series, which would otherwise pile up as Pods and Nodes are replaced.
 func (t *targetMetrics) release() {
 	t.parent.mu.Lock()
 	defer t.parent.mu.Unlock()
@@ -125,6 +129,9 @@ type loadBalancerMetrics struct {
 	open, flows prometheus.Gauge
 }
 
+// loadBalancer returns the connection metrics that all frontends of a LoadBalancer share, and creates them if
+// necessary. Each call takes a reference, which the frontend releases after it has been removed and has
+// drained, so that the series of deleted LoadBalancers disappear.
 func (m *metrics) loadBalancer(tenant lb.TenantID, name string) *loadBalancerMetrics {
 	key := [2]string{string(tenant), name}
 	m.mu.Lock()

@@ -28,6 +28,9 @@ type penalties struct {
 
 func newPenalties() penalties { return penalties{until: map[netip.AddrPort]time.Time{}} }
 
+// add makes new clients try target a last for the duration d, because a connection to it has just failed. That
+// covers the time until the health checks notice. Port 0 stands for all ports of the address. A full map is
+// cleared to bound its memory, which is safe because penalties only change the order of attempts.
 func (p *penalties) add(a netip.AddrPort, d time.Duration) {
 	now := time.Now()
 	p.mu.Lock()
@@ -58,6 +61,9 @@ func (p *penalties) has(a netip.AddrPort) bool {
 	return false
 }
 
+// expire forgets the recent failures of the given targets if their time is over. It compares the time again,
+// because a target may have failed anew since the caller looked. Once no entry is left, new connections skip
+// the lock.
 func (p *penalties) expire(now time.Time, keys ...netip.AddrPort) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

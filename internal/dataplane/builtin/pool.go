@@ -54,6 +54,9 @@ type tableState struct {
 	targets []*target
 }
 
+// ensureBuilt builds the consistent-hashing table that maps clients to the eligible targets, and returns s.
+// The first client after a change of the targets or their health calls it, so Apply does not pay for tables
+// that get no traffic. It is safe for concurrent use.
 func (s *tableState) ensureBuilt() *tableState {
 	s.once.Do(func() {
 		eligible := lb.Eligible(s.view.Group, s.pool, s.health)
@@ -101,6 +104,9 @@ func (d *Dataplane) table(tenant lb.TenantID, p *lb.Pool) *table {
 	return t
 }
 
+// dropTable releases a pool's reference to the hash table that selects its targets. Pools with the same group
+// and balancing settings share one. After the last release, changes of targets or health no longer refresh the
+// table. The caller must hold d.mu.
 func (d *Dataplane) dropTable(t *table) {
 	t.refs--
 	if t.refs > 0 {

@@ -16,7 +16,10 @@ const (
 	spliceChunk = 1 << 20
 )
 
-// relay copies data in both directions until both reach EOF or one fails.
+// relay copies data between a TCP client and its target m until both directions reach EOF or one fails. After
+// a failure, it resets both sockets, so that a truncated stream does not look complete. It also records a
+// target that resets the connection without answering. If idle is positive, the connection closes after that
+// long without data.
 func (d *Dataplane) relay(c *conn, m *target, idle time.Duration) {
 	var active *atomic.Int64
 	if idle > 0 {
@@ -57,7 +60,9 @@ type relayState struct {
 	halfClosed atomic.Bool
 }
 
-// forward copies one direction and then propagates its EOF or reset.
+// forward copies one direction of a proxied TCP connection, and then tells the receiver how the sender ended.
+// An EOF becomes a half-close, so that the other direction can continue. A failure becomes a reset, so that
+// the receiver does not take a truncated stream for a complete one.
 func (p *pump) forward(c *conn, e *relayState) {
 	p.readErr, p.writeErr = p.run()
 	switch {
@@ -98,7 +103,9 @@ type pump struct {
 	readErr, writeErr error
 }
 
-// run copies data until EOF or an error. EOF is not reported as an error.
+// run copies one direction of a proxied TCP connection until EOF, which is not an error, or a failure. It
+// borrows a buffer only while data is in transit, so that idle connections use little memory. Several full
+// reads in a row indicate a bulk transfer, which continues in the kernel with splice(2).
 func (p *pump) run() (readErr, writeErr error) {
 	var buffer *[bufferSize]byte
 	var n int

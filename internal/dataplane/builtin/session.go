@@ -45,6 +45,8 @@ func (l *sessionList) add(t *link) {
 	l.n++
 }
 
+// remove unlinks a TCP connection or UDP flow from the open sessions of a frontend or target, so that a drain
+// no longer waits for it. t must be in l.
 func (l *sessionList) remove(t *link) {
 	if t.prev != nil {
 		t.prev.next = t.next

@@ -67,6 +67,8 @@ func (s *sock) undelivered() (bytes int) {
 	return bytes
 }
 
+// dialTCP opens the connection to a target for one proxied client. It runs for every client, so it uses system
+// calls directly to avoid the overhead of net.Dialer.
 func dialTCP(to netip.AddrPort, timeout time.Duration) (*sock, error) {
 	family := unix.AF_INET
 	if !to.Addr().Is4() {
@@ -116,6 +118,8 @@ func rawRead(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_READ,
 
 func rawWrite(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_WRITE, fd, b) }
 
+// rawIO calls read(2) or write(2) on a proxied connection, and retries after EINTR. It does not notify the Go
+// scheduler, which saves a switch of threads, so fd must be non-blocking.
 func rawIO(call, fd uintptr, b []byte) (int, error) {
 	for {
 		n, _, failed := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))

@@ -30,6 +30,9 @@ func newPipes() *pipes {
 	return p
 }
 
+// get returns an empty pipe, through which splice(2) moves a bulk transfer between two sockets. A slow reader
+// can hold a pipe indefinitely, so their number is limited to save file descriptors. At the limit, get returns
+// EMFILE, and the connection copies its data through a buffer instead.
 func (p *pipes) get() (pipe, error) {
 	select {
 	case q := <-p.idle:
@@ -57,6 +60,8 @@ func (p *pipes) put(q pipe) {
 	}
 }
 
+// closeIdle closes the splice pipes that were kept for reuse. Dataplane.Close calls it after the last
+// connection has ended, so that their file descriptors do not leak.
 func (p *pipes) closeIdle() {
 	for {
 		select {

@@ -44,6 +44,8 @@ type udpSocket struct {
 	closed   bool
 }
 
+// newUDPSocket starts to forward the datagrams that arrive at conn, the bound socket of listener l. The socket
+// may hold only a part of Options.MaxFlows, so that a flood of one port leaves flows for the others.
 func (d *Dataplane) newUDPSocket(l *listener, conn *net.UDPConn) *udpSocket {
 	conn.SetReadBuffer(receiveBuffer) // Best effort: a smaller buffer also works.
 	u := &udpSocket{
@@ -137,7 +139,9 @@ func (u *udpSocket) forget(f *flow) {
 	}
 }
 
-// receive reads client datagrams and forwards them in order.
+// receive reads the datagrams of all clients of one UDP listener, and forwards them to targets until the
+// socket is closed. One goroutine does so for each socket, which keeps the datagrams in order. Replies take
+// another path; see relayReplies.
 func (d *Dataplane) receive(u *udpSocket) {
 	defer d.running.Done()
 	defer d.metrics.listeners.Dec()
@@ -163,7 +167,9 @@ func (d *Dataplane) receive(u *udpSocket) {
 	}
 }
 
-// forward sends a datagram on the client's flow, creating the flow if needed.
+// forward sends a client's UDP datagram to the target of its flow. It starts a new flow if the client has
+// none, or if a change of the configuration or of the target's health has invalidated the old one. It drops
+// the datagram rather than block, because all clients of the socket share the calling goroutine.
 func (d *Dataplane) forward(u *udpSocket, client netip.AddrPort, b []byte, out *sender) {
 	u.mu.Lock()
 	f, l := u.flows[client], u.l
@@ -205,7 +211,9 @@ func (d *Dataplane) forward(u *udpSocket, client netip.AddrPort, b []byte, out *
 	}
 }
 
-// newFlow creates and starts a flow for client. It returns nil if the datagram must be dropped.
+// newFlow chooses a target for a UDP client that has no flow, opens a socket to it, and starts to relay its
+// replies. It returns nil if the datagram must be dropped: the port was removed, the source ranges exclude the
+// client, a limit is reached, or no target is available.
 func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort) *flow {
 	f := &flow{client: client, socket: u}
 	f.frontendLink.session, f.targetLink.session = f, f
@@ -258,6 +266,9 @@ type sender struct {
 	write func(fd uintptr) bool
 }
 
+// newSender returns the writer with which one UDP listener passes datagrams to targets. Its callback reports a
+// full socket buffer as an error instead of waiting, so that one slow target cannot delay the listener's other
+// clients. The callback is created once, and reused for every datagram.
 func newSender() *sender {
 	s := &sender{}
 	s.write = func(fd uintptr) bool {

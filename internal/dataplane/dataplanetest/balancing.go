@@ -7,6 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// balancingScenarios returns the conformance tests for how a data plane chooses a target: by weight, zone and
+// client address, and alike on all proxies.
 func balancingScenarios() []scenario {
 	return []scenario{
 		{

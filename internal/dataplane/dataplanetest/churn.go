@@ -11,6 +11,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
+// churnScenarios returns the conformance tests that change the configuration rapidly under load, and expect no
+// failed request. The last one causes an outage on purpose, to prove that the traffic generator would notice.
 func churnScenarios() []scenario {
 	return []scenario{
 		{

@@ -33,7 +33,9 @@ func sourceAddr(address string, port int) netip.AddrPort {
 func client(n int) netip.AddrPort  { return sourceAddr(fmt.Sprintf("10.2.%d.%d", n/250, 1+n%250), 0) }
 func client6(n int) netip.AddrPort { return sourceAddr(fmt.Sprintf("fd02::%x", 1+n), 0) }
 
-// connect dials and reads the greeting within the timeout. The source may be the zero value.
+// connect opens a TCP connection from the test client, and reads the greeting in which the target states its
+// name and the source address that it sees. Scenarios thereby learn where the data plane sent the connection.
+// The timeout covers both steps. The source may be the zero value.
 func (w *testEnv) connect(source, to netip.AddrPort, timeout time.Duration) (*conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -111,6 +113,8 @@ func (w *testEnv) dialTarget(to netip.AddrPort, n int) *conn {
 	return nil
 }
 
+// echo sends a line to the test target, and expects it back. Scenarios use it to learn whether an open
+// connection has survived an event, such as a drain or a restart.
 func (c *conn) echo() error {
 	if _, err := io.WriteString(c, "ping\n"); err != nil {
 		return err
@@ -171,6 +175,9 @@ func (w *testEnv) distribution(to netip.AddrPort, n int) map[string]int {
 	return got
 }
 
+// tryDistribution opens n short connections, and counts how many reach each target. Unlike distribution, it
+// returns an error instead of failing the test, so that waitForTargets can poll while a failed target still
+// gets connections.
 func (w *testEnv) tryDistribution(to netip.AddrPort, n int) (map[string]int, error) {
 	return countResults(n, func(int) (string, error) {
 		c, err := w.connect(noSource, to, waitTimeout)
@@ -182,7 +189,9 @@ func (w *testEnv) tryDistribution(to netip.AddrPort, n int) (map[string]int, err
 	})
 }
 
-// countResults calls query n times from several goroutines and counts each distinct result.
+// countResults calls query n times from several goroutines and counts each distinct result. The results are
+// usually the names of the targets that answered, which shows how a data plane spreads connections. It also
+// returns the first error.
 func countResults(n int, query func(int) (string, error)) (map[string]int, error) {
 	var (
 		mu     sync.Mutex
@@ -237,6 +246,8 @@ func (w *testEnv) waitForTargets(to netip.AddrPort, targets ...int) {
 	w.expectTargets(to, targets...)
 }
 
+// compareTargets returns an error unless the connections in got, which are counted by target name, reached all
+// of the given targets and no other. Target 1 has the name "m1". The proportions do not matter.
 func compareTargets(got map[string]int, targets []int) error {
 	want := map[string]bool{}
 	for _, n := range targets {

@@ -88,6 +88,8 @@ func draining(m lb.Target) lb.Target {
 	return m
 }
 
+// setDefaults completes a scenario's short description of a load balancer port for buildConfig. It fills in
+// the omitted settings, and derives the IDs that link the frontend, its pool and its target group.
 func (s *service) setDefaults() {
 	s.tenant = cmp.Or(s.tenant, shop)
 	s.protocol = cmp.Or(s.protocol, lb.TCP)
@@ -108,6 +110,8 @@ func (s service) id() lb.FrontendID {
 	}
 }
 
+// buildConfig converts a scenario's services to the lb.Config that a data plane applies. It stands in for
+// package translate, so that the conformance tests need no API objects.
 func buildConfig(services ...service) *lb.Config {
 	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for _, s := range services {
@@ -137,6 +141,8 @@ func buildConfig(services ...service) *lb.Config {
 	return p
 }
 
+// rebuildListeners derives the listeners of a test configuration from its frontends, after those were added or
+// removed. It sorts both, because data planes search them in that order.
 func rebuildListeners(p *lb.Config) {
 	p.Listeners = nil
 	for _, s := range p.Tenants {

@@ -64,6 +64,9 @@ func (l lastValues) expect(p *proxy, name, want string, ok func(telemetry.Counte
 
 func testDirectCounters(w *testEnv, p *proxy) { testCounters(w, p, lb.ForwardDirect) }
 
+// testCounters checks the traffic counters that a data plane keeps for each load balancer. They must survive a
+// change of targets, and a restart if the kernel forwards, but must not pass to another tenant that takes over
+// the port. With direct forwarding, replies bypass the proxy, so they are not counted.
 func testCounters(w *testEnv, p *proxy, forwarding lb.Forwarding) {
 	const size = 4 << 20 // Large enough for splicing.
 	services, seen := countedServices(forwarding), lastValues{}

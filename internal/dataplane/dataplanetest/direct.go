@@ -11,6 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// directScenarios returns the conformance tests for direct forwarding. Each first makes the targets imitate
+// Nodes with kube-proxy, whose replies bypass the proxy.
 func directScenarios() []scenario {
 	newScenario := func(name, description string, run func(*testEnv, *proxy)) scenario {
 		return scenario{
@@ -84,6 +86,9 @@ func (w *testEnv) openDirect(n int) (conns []*conn) {
 	return conns
 }
 
+// testDirect checks that directly forwarded TCP and UDP traffic reaches all targets with the client's own
+// address. It also checks that a client on the proxy's host is served, and that the port can return to
+// masquerading.
 func testDirect(w *testEnv, p *proxy) {
 	p.apply(directServices()...)
 	w.expectRejected(noSource, vip(1, 80))
@@ -112,6 +117,8 @@ func testDirect(w *testEnv, p *proxy) {
 	w.expectSource(w.dial(vip(1, 80)).seenSource, sourceAddr(w.hosts[0].backAddress(), 0))
 }
 
+// testDirectAccess checks client IP affinity with direct forwarding, and which open connections must end.
+// Narrower source ranges and the suspension of the tenant end them, but the removal of the port does not.
 func testDirectAccess(w *testEnv, p *proxy) {
 	services := directServices(1, 2, 3)
 	for i := range services {
@@ -156,6 +163,9 @@ func testDirectAccess(w *testEnv, p *proxy) {
 	})
 }
 
+// testDirectLargePackets checks that direct forwarding delivers the packets whose own headers do not identify
+// a flow: the fragments of large UDP datagrams, and the ICMP errors of path MTU discovery. Both must reach the
+// Node that has the flow.
 func testDirectLargePackets(w *testEnv, p *proxy) {
 	p.apply(directServices(1, 2)...)
 	for _, c := range directClients() {
@@ -184,6 +194,9 @@ func testDirectLargePackets(w *testEnv, p *proxy) {
 	}
 }
 
+// expectEcho sends one UDP datagram, and fails the test unless the target returns the whole payload. It skips
+// late replies to earlier datagrams. A payload above the MTU shows whether all fragments reach the same
+// target.
 func (w *testEnv) expectEcho(flow *udpConn, payload string) {
 	w.Helper()
 	_, err := io.WriteString(flow, payload)
@@ -200,6 +213,9 @@ func (w *testEnv) expectEcho(flow *udpConn, payload string) {
 	}
 }
 
+// testDirectDrain checks that directly forwarded connections stay on a draining target, and are counted until
+// they close. After the loss of a peer, this proxy may have inherited connections that it has not seen yet, so
+// it must not report the target as drained before the drain timeout.
 func testDirectDrain(w *testEnv, p *proxy) {
 	p.apply(directly(web(m(1), m(2))), directly(dns(m(1), m(2))))
 	var onFirst, others []*conn
@@ -250,6 +266,10 @@ func testDirectDrain(w *testEnv, p *proxy) {
 	w.waitClosed("the connection to the removed target is closed", removed)
 }
 
+// testDirectFailover checks that directly forwarded connections survive a restart with an added target, and
+// then the loss of the proxy's host. The new target displaces some flows, which the second proxy can keep on
+// their Nodes only because it has learned them from the first. Finally, that proxy must restore a deleted
+// table.
 func testDirectFailover(w *testEnv, p *proxy) {
 	p.apply(directServices(1, 2)...)
 	conns := w.openDirect(40)
@@ -288,6 +308,9 @@ func testDirectFailover(w *testEnv, p *proxy) {
 	w.openDirect(1)
 }
 
+// testDirectOnNodes covers proxy hosts that are also target Nodes. A packet that one proxy has forwarded
+// directly to another's host still has the load balancer's address, but must be served there, and not balanced
+// again.
 func testDirectOnNodes(w *testEnv, p *proxy) {
 	peer := w.start(w.addHost())
 	peer.recover(nil)
@@ -317,6 +340,9 @@ func testDirectOnNodes(w *testEnv, p *proxy) {
 	w.openDirect(10)
 }
 
+// testDirectProbe checks that a proxy finds out whether Nodes could answer clients directly, while the port
+// still uses NAT. For each obstacle, such as a Node on another subnet, Apply must report a problem that names
+// it. The test also covers a Node that lacks kube-proxy's rule for a directly forwarded address.
 func testDirectProbe(w *testEnv, p *proxy) {
 	expectVerdict := func(want string, services ...service) {
 		w.Helper()
@@ -377,6 +403,9 @@ func testDirectProbe(w *testEnv, p *proxy) {
 // cachedFlow matches an entry of the flow cache that has hours left.
 var cachedFlow = regexp.MustCompile(`expires \d+h`)
 
+// testDirectLimits checks a tenant's quotas with direct forwarding. The connection quota only limits how many
+// flows the proxy remembers, so further connections still work. The rate limit refuses new flows, but affects
+// neither open connections nor another tenant.
 func testDirectLimits(w *testEnv, p *proxy) {
 	const rate, cacheSize = 5, 4
 	neighbor := directly(web(m(1)))

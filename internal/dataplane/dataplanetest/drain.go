@@ -6,6 +6,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// drainScenarios returns the conformance tests for targets and ports that drain or were removed. Their open
+// connections must continue until the drain timeout, and Observe must count them, because the proxy reports
+// from those counts whether a drain is complete.
 func drainScenarios() []scenario {
 	return []scenario{
 		{

@@ -54,6 +54,9 @@ func (h *host) frontAddress() string { return fmt.Sprintf("10.1.0.1%d", h.number
 func targetAddress(n int) string  { return fmt.Sprintf("10.3.0.%d", 100+n) }
 func targetAddress6(n int) string { return fmt.Sprintf("fd03::1:%d", n) }
 
+// newTestEnv builds the isolated network of one scenario from network namespaces: a client and one proxy host,
+// to which the client routes the load balancer addresses. It starts no targets and no data plane; serve does
+// that.
 func newTestEnv(t *testing.T, f Factory) *testEnv {
 	t.Helper()
 	w := &testEnv{T: t, factory: f, net: netns.New(), targets: map[int]*targetHost{}}
@@ -73,6 +76,9 @@ func newTestEnv(t *testing.T, f Factory) *testEnv {
 	return w
 }
 
+// addHost adds the network namespace of a proxy host, between the client's bridge (front) and the targets'
+// bridge (back). Failover scenarios add a second one. It runs no data plane until start, and gets no traffic
+// until routeVia.
 func (w *testEnv) addHost() *host {
 	w.Helper()
 	n := len(w.hosts) + 1

@@ -22,6 +22,9 @@ const hubServiceRules = `table ip hub_services {
 	};
 }`
 
+// externalScenarios returns the conformance tests for proxies behind another load balancer, such as a cloud's.
+// Its traffic arrives at a node port or at its own public address (lb.Frontend.External), and not at the
+// frontend's address.
 func externalScenarios() []scenario {
 	basic := func() []service { return []service{web(m(1)), dns(m(1))} }
 	return []scenario{
@@ -54,6 +57,9 @@ func behind(sockets []netip.AddrPort, s service) service {
 	return s
 }
 
+// testExternalTCP checks that a proxy behind another load balancer serves the TCP connections that arrive at
+// that load balancer's node port and public address, although kube-proxy has rules for both. Another Service
+// on the same public address must keep working, also across restarts and after the port is removed.
 func testExternalTCP(w *testEnv, p *proxy) {
 	w.command(p.host.ns, "nft", fmt.Sprintf(hubServiceRules, targetAddress(2), echoPort))
 	otherService := vip(200, 81)
@@ -88,6 +94,9 @@ func testExternalTCP(w *testEnv, p *proxy) {
 	w.dial(otherService).abort()
 }
 
+// testExternalUDP covers UDP clients that arrive through another load balancer, at its node port or public
+// address. They keep their source ports, so conntrack entries could pin them to an old destination. They must
+// still reach the frontend that currently owns those sockets, also after a restart.
 func testExternalUDP(w *testEnv, p *proxy) {
 	w.command(p.host.ns, "nft", fmt.Sprintf(hubServiceRules, targetAddress(2), echoPort))
 	first, second := dns(m(1)), dns(m(2))

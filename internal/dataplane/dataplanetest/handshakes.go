@@ -14,6 +14,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
+// handshakeScenarios returns the conformance tests for counting the completed and failed TCP handshakes of
+// clients, one for each way of forwarding. See testHandshakes.
 func handshakeScenarios() []scenario {
 	newScenario := func(name, mode string, configure func(*service)) scenario {
 		template := web(m(1))
@@ -56,6 +58,10 @@ type handshakeFault struct {
 	failures   uint64
 }
 
+// testHandshakes checks that a data plane counts the completed and failed TCP handshakes of each port's
+// clients. It breaks one handshake in each of several ways with firewall rules. A SYN scan, an excluded client
+// and an unserved port must not count as failures, and a busy port must not use up the samples of the others.
+// template selects the way of forwarding.
 func testHandshakes(w *testEnv, p *proxy, template service) {
 	isDirect := template.front.Forwarding == lb.ForwardDirect
 	isForwarded := p.capabilities().ForwardsInKernel && template.front.ProxyProtocol == 0

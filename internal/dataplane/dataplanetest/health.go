@@ -30,6 +30,8 @@ func flappingServices() []service {
 	return out
 }
 
+// healthScenarios returns the conformance tests for how a data plane avoids targets that crash, hang or become
+// unreachable, and uses them again once they recover.
 func healthScenarios() []scenario {
 	return []scenario{
 		{

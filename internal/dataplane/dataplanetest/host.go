@@ -41,6 +41,9 @@ func runHost(f Factory) int {
 	return 0
 }
 
+// serveHost is the body of the child process that stands in for a proxy in the conformance tests. It creates
+// the data plane and a health checker, and lets the test control them by RPC over file descriptor 3. A
+// separate process can run in the proxy host's network namespace, and can be killed to simulate a crash.
 func serveHost(f Factory, log *slog.Logger) error {
 	conn, err := net.FileConn(os.NewFile(3, "control"))
 	if err != nil {

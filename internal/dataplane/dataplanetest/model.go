@@ -12,6 +12,9 @@ import (
 	"pgregory.net/rapid"
 )
 
+// modelScenarios returns a property-based conformance test. It applies random sequences of configuration
+// changes to a real data plane, and compares the traffic with what a model predicts, to find bugs in
+// incremental updates.
 func modelScenarios() []scenario {
 	return []scenario{{
 		name: "Model", description: "100 random sequences of configuration changes route traffic correctly and keep connections open", targets: 4,
@@ -51,6 +54,9 @@ type modelPort struct {
 // modelCheck is a health check that never runs. The model supplies its results.
 var modelCheck = lb.Check{Kind: lb.CheckTCP, Port: echoPort, Interval: time.Hour, Timeout: time.Second, Rise: 1, Fall: 1}
 
+// newModel returns the configuration from which the property-based Model scenario starts its random changes.
+// Two tenants, each with two TCP ports and one UDP port, use the same addresses and targets, so a change that
+// leaks between tenants is noticed.
 func newModel() *model {
 	s := &model{health: lb.HealthStatuses{}, targets: map[lb.TenantID][]lb.Target{}}
 	for i, tenant := range []lb.TenantID{shop, "neighbor"} {
@@ -66,6 +72,8 @@ func newModel() *model {
 	return s
 }
 
+// services returns the load balancer ports that the Model scenario's random changes have left turned on, each
+// with its tenant's current targets, as input for buildConfig.
 func (s *model) services() []service {
 	var out []service
 	for _, p := range s.ports {
@@ -77,7 +85,9 @@ func (s *model) services() []service {
 	return out
 }
 
-// run applies random changes and verifies the traffic after each step.
+// run executes one random sequence of the property-based Model scenario. It applies batches of changes to the
+// data plane, and verifies real traffic after each. At the end, the connections that it left open to draining
+// targets must be counted.
 func (s *model) run(w *testEnv, p *proxy, t *rapid.T) error {
 	defer func() {
 		for _, c := range s.open {
@@ -143,7 +153,9 @@ func (s *model) step(t *rapid.T) string {
 	return fmt.Sprintf("%s: m%d of %s, port %s", kind, n, tenant, port.addr)
 }
 
-// verify checks new connections to every port, and checks that open connections still work.
+// verify checks the data plane after a batch of the Model scenario's random changes. New connections must
+// reach only the targets that are eligible in now. Those kept open from earlier steps must still work, unless
+// the source ranges now exclude the client.
 func (s *model) verify(w *testEnv, now *lb.Config) error {
 	for _, p := range s.ports {
 		if p.protocol == lb.TCP && !p.off && !p.allowsClients() {

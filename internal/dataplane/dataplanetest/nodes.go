@@ -39,7 +39,9 @@ table inet services {
 	chain output { type nat hook output priority -100; jump services; }
 }`
 
-// useNodes makes the targets behave like Kubernetes nodes behind a router.
+// useNodes prepares the test network for direct forwarding. The targets get rules like kube-proxy's, so that
+// they accept packets for load balancer addresses. A router becomes their default gateway, so that their
+// replies bypass the proxy.
 func (w *testEnv) useNodes() {
 	w.Helper()
 	// By default, a bridge takes the lowest MAC address of its ports, so a new host could change the router's.

@@ -14,6 +14,8 @@ type Page struct {
 	Rewrite bool
 }
 
+// check fails the test if the documentation's table of data plane features differs from the results of the
+// conformance tests. With Rewrite, it updates the file instead.
 func (p Page) check(t *testing.T, factories []Factory, all []scenario, results map[string]map[string]result) {
 	t.Helper()
 	want := render(factories, all, results)
@@ -32,6 +34,9 @@ func (p Page) check(t *testing.T, factories []Factory, all []scenario, results m
 	}
 }
 
+// render returns the Markdown of the documentation page that compares the data planes. Its table has a row for
+// each conformance scenario, and a numbered note for each reason why one is unsupported. results is indexed by
+// data plane and scenario.
 func render(factories []Factory, all []scenario, results map[string]map[string]result) string {
 	var b strings.Builder
 	b.WriteString(pageHeader)

@@ -26,7 +26,8 @@ type proxy struct {
 	exited    chan struct{}
 }
 
-// start starts a data plane process on h without configuring it.
+// start starts the data plane under test on h, without configuring it. The data plane runs in a copy of the
+// test binary, so that a scenario can kill it as in a crash. The result controls that process by RPC.
 func (w *testEnv) start(h *host) *proxy {
 	w.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)

@@ -10,6 +10,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// proxyProtocolScenarios returns the conformance tests for changes and restarts of ports with the PROXY
+// protocol. The kernel cannot add that header, so the proxy process serves these ports even with the nftables
+// data plane.
 func proxyProtocolScenarios() []scenario {
 	requires := func() []service { return []service{assignedPort(80, 2), assignedPort(81, 0)} }
 	return []scenario{
@@ -62,6 +65,9 @@ func (w *testEnv) hostHas(a netip.Addr) bool {
 	return slices.Contains(all, a)
 }
 
+// testProxyProtocolToggle turns the PROXY protocol of a port on and off, which moves the port between the
+// kernel and the proxy process. Open connections must survive, the port must not be reported as removed, and
+// its address must stay on the host until the last connection has closed.
 func testProxyProtocolToggle(w *testEnv, p *proxy) {
 	at, other := assignedPort(80, 0).addr, assignedPort(81, 0)
 	var conns []*conn
@@ -96,6 +102,9 @@ func testProxyProtocolToggle(w *testEnv, p *proxy) {
 	w.waitUntil("the address is removed", func() bool { return !w.hostHas(at.Addr()) })
 }
 
+// testProxyProtocolAccess checks that source ranges, drains and the suspension of a tenant apply to a port
+// with the PROXY protocol. Turning the protocol on or off moves a port between the kernel and the proxy
+// process, so the test also checks that narrower ranges end the connections from before such a move.
 func testProxyProtocolAccess(w *testEnv, p *proxy) {
 	var s service
 	var excluded []*conn
@@ -132,6 +141,9 @@ func testProxyProtocolAccess(w *testEnv, p *proxy) {
 	w.waitClosed("connection of a suspended tenant", allowed)
 }
 
+// testProxyProtocolRestart checks that a planned restart fails no connection to a port with the PROXY
+// protocol. The proxy process itself listens on such a port, so clients that arrive between two processes must
+// be made to wait instead of being refused.
 func testProxyProtocolRestart(w *testEnv, p *proxy) {
 	const connections, interval = 300, 5 * time.Millisecond
 	services := proxyProtocolServices(2)

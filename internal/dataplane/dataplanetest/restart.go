@@ -6,6 +6,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// restartScenarios returns the conformance tests for a proxy that crashes, restarts or loses its host. A data
+// plane that declares that it loses connections in a restart runs the weaker fallback, which only requires
+// that it serves again.
 func restartScenarios() []scenario {
 	return []scenario{
 		{
@@ -122,6 +125,9 @@ func longLivedService(first ...lb.Target) service {
 	return s
 }
 
+// testUpgrade restarts the data plane's process three times under load, as an upgrade would, but with the same
+// binary. No request, connection or UDP flow may be lost, and a later drain must count a connection that the
+// first process saw open.
 func testUpgrade(w *testEnv, p *proxy) {
 	plain := []service{httpService(m(1), m(2)), longLivedService(m(1)), dns(m(2), m(3))}
 	p.apply(plain...)

@@ -29,7 +29,8 @@ type scenario struct {
 	fallback func(w *testEnv, p *proxy)
 }
 
-// scenarios returns all scenarios in the order of the feature table.
+// scenarios returns the conformance tests that Run executes on every layer 4 data plane. Each is also a row in
+// the generated feature table of the documentation, in this order.
 func scenarios() []scenario {
 	return slices.Concat(
 		servingScenarios(),
@@ -118,6 +119,9 @@ func checkLimits(t *testing.T, f Factory, all []scenario) {
 // result holds the reason why a scenario is unsupported. The reason is empty if it is supported.
 type result struct{ reason string }
 
+// runOn runs one conformance scenario on a data plane in a new network, and returns its entry for the feature
+// table. If the data plane declares the scenario as a limitation, the weaker fallback runs instead. If its
+// Check method reports a required feature as unsupported, runOn only verifies that this is handled cleanly.
 func (fl scenario) runOn(t *testing.T, f Factory) result {
 	w := newTestEnv(t, f)
 	p := w.serve(max(1, fl.targets))

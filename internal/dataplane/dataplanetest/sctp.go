@@ -10,6 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// sctpScenarios returns the conformance test for SCTP ports. The kernel may lack SCTP sockets, so the test
+// only sends the first packet of an association over a raw socket, and expects it at the target's port.
 func sctpScenarios() []scenario {
 	return []scenario{{
 		name: "SCTP", description: "SCTP INIT packets are forwarded to a target", targets: 1,

@@ -8,6 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// servingScenarios returns the conformance tests for the basics of a load balancer port: protocols and IP
+// families, source ranges, the source address that targets see, and adding the address to the host.
 func servingScenarios() []scenario {
 	return []scenario{
 		{
@@ -178,6 +180,9 @@ func assignedServices() []service {
 	return out
 }
 
+// testAddressAssignment checks that a data plane adds a load balancer address to its host while any frontend
+// with AssignAddress uses it, and removes it afterward. It must never remove an address that the host already
+// had. This is unrelated to the manager's allocation of addresses.
 func testAddressAssignment(w *testEnv, p *proxy) {
 	has := func() (n int) {
 		all, err := w.hosts[0].ns.Addresses()

@@ -9,6 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// splitScenarios returns the conformance tests for a port that divides its traffic among several pools, by
+// weight as for a canary, or by priority as for a standby.
 func splitScenarios() []scenario {
 	return []scenario{
 		{
@@ -66,6 +68,9 @@ func activeAndStandby() []service {
 	return out
 }
 
+// testBackends checks a port that divides its traffic among weighted pools. A pool with weight 0 keeps its
+// open connections, and a removed one loses them at the drain timeout. The share of a pool without targets is
+// refused, and not given to the others. Client IP affinity also applies to the choice of the pool.
 func testBackends(w *testEnv, p *proxy) {
 	p.apply(split(stable(1), canary(1), backend{group: "small", port: echoPort, weight: 2, targets: []lb.Target{m(3)}})...)
 	counts := w.distribution(vip(1, 80), 800)

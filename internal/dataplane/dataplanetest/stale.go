@@ -8,6 +8,9 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// staleFlowScenarios returns the conformance tests for UDP clients that keep sending from one port. Their
+// conntrack entries never expire, so they would keep an outdated destination unless the data plane deletes
+// them.
 func staleFlowScenarios() []scenario {
 	basic := func() []service { return []service{dnsFor("10.2.0.0/24")} }
 	preserving := dns(m(1))
@@ -44,6 +47,9 @@ func staleFlowScenarios() []scenario {
 	}
 }
 
+// testEarlySender covers a UDP client that already sends before its port is configured, or after a reboot
+// before the proxy has started. The host then has a conntrack entry without a target, which the client keeps
+// alive. The data plane must serve that client anyway.
 func testEarlySender(w *testEnv, p *proxy) {
 	if w.factory.Addresses == Routed {
 		p.host.ns.LocalRoute(vips)
@@ -72,6 +78,9 @@ func testEarlySender(w *testEnv, p *proxy) {
 	w.waitForReply(c)
 }
 
+// testFlowsFollowChanges checks that an existing UDP flow moves or stops when a change rules out its target or
+// its client, although the client keeps sending from the same port. With whileDown, the proxy is killed before
+// each change, so the next process must correct a flow that it did not create.
 func testFlowsFollowChanges(w *testEnv, p *proxy, whileDown bool) {
 	// The sibling keeps the target group in use, so that each change is the only cause.
 	sibling, closedPort, otherTenant := openService(), dns(m(1)), dns(m(2))

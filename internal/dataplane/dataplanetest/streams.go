@@ -10,6 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// streamScenarios returns the conformance tests for what happens within a TCP connection: large transfers,
+// half-closes, idle timeouts and the PROXY protocol header.
 func streamScenarios() []scenario {
 	return []scenario{
 		{
@@ -117,6 +119,9 @@ func verifyUpload(w *testEnv, c *conn, size int64) {
 	}
 }
 
+// verifyDownload asks the test target for a large stream, and compares its checksum with the one that the
+// target sends afterward. It detects a data plane that loses, repeats or reorders bytes on the way to the
+// client.
 func verifyDownload(w *testEnv, c *conn) {
 	w.Helper()
 	sum := sha256.New()
@@ -151,6 +156,9 @@ func proxyProtocolServices(version int) []service {
 	return out
 }
 
+// testProxyProtocol checks that targets learn the client's address from a PROXY header of the given version,
+// over IPv4 and IPv6. Neither clients nor health checks may cause a connection that the target sees without
+// the header.
 func testProxyProtocol(w *testEnv, p *proxy, version int) {
 	p.apply(proxyProtocolServices(version)...)
 	w.waitUntil("the targets are healthy", func() bool {

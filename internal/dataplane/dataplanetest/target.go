@@ -72,6 +72,8 @@ type targetHost struct {
 	running sync.WaitGroup
 }
 
+// addTarget creates target n in its own network namespace behind the proxy host, and starts its test servers.
+// It does not configure the data plane: a scenario does that by listing m(n) in a service.
 func (w *testEnv) addTarget(n int) *targetHost {
 	w.Helper()
 	m := &targetHost{w: w, name: fmt.Sprintf("m%d", n), n: n, conns: map[net.Conn]struct{}{}}
@@ -103,6 +105,9 @@ func (m *targetHost) setGateway(h *host) {
 	m.w.must(m.w.net.Err())
 }
 
+// run starts a test target's servers in the background: echo servers that state the target's name, one that
+// requires the PROXY protocol, and HTTP servers for the traffic generator and for health checks. Scenarios
+// call it again after stop, to simulate a recovery.
 func (m *targetHost) run() {
 	m.w.Helper()
 	for port, name := range map[int]string{echoPort: m.name, otherPort: m.name, canaryPort: m.name + "-canary"} {
@@ -170,6 +175,8 @@ func (m *targetHost) reconnect() {
 	m.w.must(m.w.net.Err())
 }
 
+// serve runs a TCP server of a test target in the background. It records the listener and each connection, so
+// that stop can simulate a crash by resetting them.
 func (m *targetHost) serve(port int, handle func(net.Conn)) {
 	m.w.Helper()
 	l, err := m.ns.Listen("tcp", fmt.Sprintf(":%d", port))
@@ -209,6 +216,9 @@ func (m *targetHost) greet(c net.Conn, name string) {
 	m.echo(c, bufio.NewReader(c))
 }
 
+// greetProxyProtocol serves a connection to the test target's port that requires a PROXY header. Its greeting
+// reports the header's version and client address, so that the client can verify them. A connection without a
+// valid header is counted in malformed, which the scenario expects to stay zero.
 func (m *targetHost) greetProxyProtocol(c net.Conn) {
 	m.wait()
 	in := bufio.NewReader(c)
@@ -221,6 +231,9 @@ func (m *targetHost) greetProxyProtocol(c net.Conn) {
 	m.echo(c, in)
 }
 
+// echo is the test target's side of a TCP connection after the greeting. It returns each line, so that
+// scenarios can tell whether the connection still works. Three lines are commands instead, which test large
+// transfers and half-closes through the data plane, and then end the connection.
 func (m *targetHost) echo(c net.Conn, in *bufio.Reader) {
 	for {
 		line, err := in.ReadString('\n')
@@ -258,6 +271,9 @@ func (m *targetHost) echo(c net.Conn, in *bufio.Reader) {
 // reordered data.
 func randomStream() io.Reader { return rand.NewChaCha8([32]byte{}) }
 
+// serveUDP runs a test target's UDP echo server in the background. Each reply starts with name and the source
+// address that the target saw, so that scenarios can tell where the data plane sent a flow, and whether it
+// masqueraded the client.
 func (m *targetHost) serveUDP(port int, name string) {
 	m.w.Helper()
 	for _, address := range []string{targetAddress(m.n), "[" + targetAddress6(m.n) + "]"} {
@@ -283,6 +299,7 @@ func (m *targetHost) serveUDP(port int, name string) {
 	}
 }
 
+// serveHTTP runs an HTTP server in a test target's network namespace, until stop simulates a crash.
 func (m *targetHost) serveHTTP(port int, handler http.Handler) {
 	m.w.Helper()
 	l, err := m.ns.Listen("tcp", fmt.Sprintf(":%d", port))
@@ -303,6 +320,8 @@ func (m *targetHost) identity() traffic.Identity {
 	return traffic.Identity{Cluster: "targets", Namespace: string(shop), Pod: m.name, Node: m.name}
 }
 
+// hold serves the traffic generator's long-lived connections, which reveal whether a change of the data plane
+// breaks open connections. It upgrades the request, states which target this is, and then echoes all bytes.
 func (m *targetHost) hold(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set("Upgrade", "echo")

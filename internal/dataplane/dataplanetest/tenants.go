@@ -8,6 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// tenantScenarios returns the conformance tests for the isolation of tenants that share a proxy. One tenant's
+// drains, suspension, invalid configuration or port conflict must not affect another.
 func tenantScenarios() []scenario {
 	return []scenario{
 		{

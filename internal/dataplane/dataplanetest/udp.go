@@ -8,6 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// udpScenarios returns the conformance tests for UDP ports. A flow must stay on its target, and move only if
+// that target fails or its drain times out.
 func udpScenarios() []scenario {
 	return []scenario{
 		{
@@ -151,6 +153,8 @@ func expectFlowsUnmoved(w *testEnv, flows map[*udpConn]string, mayMove func(befo
 	}
 }
 
+// expectUDPDistribution fails the test unless new UDP flows are spread over targets 1 to 3, and the later
+// datagrams of each flow reach the same target as its first.
 func expectUDPDistribution(w *testEnv, to netip.AddrPort) {
 	w.Helper()
 	flows := openFlows(w, to, 90)

@@ -31,6 +31,9 @@ type forwardingMode struct {
 	target int
 }
 
+// forwardingModes lists the ways in which a data plane can serve a port, including to a Node that is the
+// proxy's own host. Each takes another path through the kernel, so the tests for exposed host daemons and for
+// routing loops run once for each.
 func forwardingModes() []forwardingMode {
 	return []forwardingMode{
 		{name: "NAT", target: 1},
@@ -46,7 +49,9 @@ func bothFamilies(port int) []netip.AddrPort {
 	return []netip.AddrPort{vip(assignedVIP, port), vip6(assignedVIP, port)}
 }
 
-// services returns load balancers for port 80 and requestedPort.
+// services returns TCP load balancers in this mode for both IP families. Port 80 carries the test's ordinary
+// connections. A daemon on the proxy's host also listens on requestedPort, so that load balancer tests whether
+// a tenant can reach the daemon by requesting its port.
 func (mode forwardingMode) services() (services []service) {
 	for _, at := range append(bothFamilies(80), bothFamilies(requestedPort)...) {
 		s := web(m(mode.target))
@@ -255,6 +260,9 @@ func (w *testEnv) countUnserved(open []*conn, hook string, matches ...string) st
 	return strings.Join(ruleWithPackets.FindAllString(listed, -1), "\n")
 }
 
+// sendUnserved sends packets that try to get past the load balancers at an address: TCP and UDP for the ports
+// of a host daemon, an unknown IP protocol, and ICMP. It expects no answers. countUnserved then checks whether
+// any reached the host or went back to the router.
 func (w *testEnv) sendUnserved(to netip.Addr) {
 	w.Helper()
 	for _, port := range []int{requestedPort, unusedPort} {
@@ -274,7 +282,8 @@ func (w *testEnv) sendUnserved(to netip.Addr) {
 	}
 }
 
-// send sends one packet from the client: the payload, or a SYN for a stream socket.
+// send sends one packet from the client: the payload, or a SYN for a stream socket. It does not wait for an
+// answer, because its callers detect leaked packets with nftables counters on the proxy's host.
 func (w *testEnv) send(to netip.Addr, port, kind, protocol int, payload []byte) {
 	w.Helper()
 	family := unix.AF_INET6

@@ -50,7 +50,9 @@ func (d *drain) record(open int64, began time.Time) {
 
 func (d *drain) isEmpty() bool { return d.emptyScans >= requiredEmptyScans }
 
-// updateDrains starts and cancels drains after the group's targets have changed.
+// updateDrains starts and cancels drains after the group's targets have changed from previous. Each target
+// that is draining or has been removed gets a record, in which scans count its open flows and against which
+// they check the drain timeout. A running drain keeps its start time, and ends if the address serves again.
 func (g *group) updateDrains(previous []lb.Target, now time.Time) {
 	start := func(t lb.Target) *drain {
 		d := g.drains[t.Address]

@@ -85,7 +85,9 @@ func (t *transaction) writeElements(table nft.Table) {
 	clear(t.adds)
 }
 
-// sync writes the model to the kernel. If an incremental update fails, it rebuilds the table.
+// sync writes the pending changes to the nftables table for direct forwarding. If an incremental update fails,
+// it rebuilds the table, and if no frontend needs the table, it deletes it. When rebuilds start or stop
+// failing, it queues all sockets for TakeDelegationChanges, so that the main table is updated for them.
 func (f *Forwarder) sync(now time.Time) error {
 	for p := range f.kernel.dirty.profiles {
 		if len(p.frontends) == 0 {
@@ -134,6 +136,8 @@ func (f *Forwarder) retire() error {
 	return f.kernel.err
 }
 
+// deleteTable removes the nftables table for direct forwarding from the kernel, if it exists. retire calls it
+// when no frontend needs the table, which a previous process may have left.
 func (f *Forwarder) deleteTable() error {
 	handle, err := f.layout.Handle(f.o.Writes)
 	if err != nil {
@@ -237,7 +241,10 @@ func (f *Forwarder) markAllDirty(now time.Time) {
 	clear(f.kernel.unsettled)
 }
 
-// writeChanges adds the dirty objects to a transaction, and records them as written.
+// writeChanges adds everything that has changed since the last write to an nftables transaction: the tenants'
+// flow caches, the Nodes, the profiles (slot tables that frontends share) and the frontends. Caches are
+// created first and deleted last, because map elements refer to their chains. It records the objects as
+// written, so the table must be rebuilt if the commit fails.
 func (f *Forwarder) writeChanges(t *transaction, now time.Time) {
 	d := f.kernel.dirty
 	f.kernel.dirty = newDirty()

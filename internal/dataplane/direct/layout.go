@@ -114,7 +114,8 @@ type layout struct {
 	sets []*nft.Set
 }
 
-// newLayout describes the table and its shared sets. It creates nothing in the kernel; addTo does that.
+// newLayout describes the nftables table for direct forwarding, and the sets that all tenants share, such as
+// the maps from slots to Nodes. It creates nothing in the kernel; addTo does that.
 func newLayout(table string) *layout {
 	l := &layout{Table: nft.Table{Family: unix.NFPROTO_NETDEV, Name: table}}
 	l.v4 = l.addFamily(nft.IPv4())
@@ -141,7 +142,9 @@ func newLayout(table string) *layout {
 	return l
 }
 
-// addFamily describes the shared sets of IPv4 or IPv6, and adds them to l.sets.
+// addFamily describes the nftables sets that direct forwarding needs once for IPv4 and once for IPv6, because
+// their keys or values contain addresses. All tenants share them. It adds them to l.sets, and creates nothing
+// in the kernel.
 func (l *layout) addFamily(ip nft.IP) *family {
 	f := family{IP: ip}
 	f.frontends = l.add(toMark("frontends"+f.Suffix, f.SocketType(), f.SocketLen()))

@@ -64,6 +64,9 @@ type cache struct {
 	learnedEntries map[flowKey]mark
 }
 
+// newCache returns the model of an empty flow cache for one tenant and IP family. In the kernel, the cache
+// remembers the Node of each directly forwarded flow, so that the flow stays there when the slots change. id
+// becomes part of the packet mark that leads the tenant's packets to this cache.
 func newCache(key cacheKey, id int) *cache {
 	return &cache{
 		cacheKey:   key,

@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
-// plan updates the model with changes that lead to f.config, and marks what must be written to the kernel.
+// plan updates the in-memory model of direct forwarding with the changes that lead to f.config, and marks what
+// sync must then write to the kernel. A removed frontend drains, but one whose socket an HTTP frontend takes
+// over is dropped at once.
 func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 	for _, c := range changes.Frontends {
 		delete(f.probed, c.ID)
@@ -280,7 +282,9 @@ func (f *Forwarder) joinGroup(p *profile, targets *lb.Group, now time.Time) {
 	g.profiles[p] = struct{}{}
 }
 
-// forgetProfile removes a profile without frontends from the model, and its cache if that is then empty.
+// forgetProfile removes a profile, the table of slots that frontends with the same settings share, from the
+// model once no frontend uses it. If it was the last one of the tenant's flow cache, the cache goes too. That
+// frees their IDs, which are limited because they must fit into a packet mark.
 func (f *Forwarder) forgetProfile(p *profile) {
 	c := p.cache
 	if c.profiles[p.key] != p {

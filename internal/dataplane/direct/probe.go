@@ -96,7 +96,9 @@ func (n *node) probePort() uint16 {
 	return uint16(firstPort + n.mark%ports)
 }
 
-// runProber probes the nodes and follows changes of the host, until the Forwarder is closed.
+// runProber keeps testing whether the target Nodes answer packets for a load balancer address, which direct
+// forwarding requires, until the Forwarder is closed. These probes are separate from health checks. It also
+// reads the host's interfaces periodically, because they determine how each Node is reached.
 func (f *Forwarder) runProber() {
 	var hostReadAt time.Time
 	for {

@@ -29,7 +29,10 @@ const (
 	maxIdleDrains = 64
 )
 
-// runScanner maintains the table and scans the caches, until the Forwarder is closed.
+// runScanner runs the background work of direct forwarding until the Forwarder is closed. It calls maintain,
+// and reads the tenants' cached flows from the kernel when they are due, to count drains, find displaced flows
+// and end forbidden ones. Reading a large cache is slow, so each scan is followed by a proportional pause for
+// that cache.
 func (f *Forwarder) runScanner() {
 	var maintained time.Time
 	pausedUntil := map[*cache]time.Time{}
@@ -80,7 +83,9 @@ func (f *Forwarder) dueCaches(paused map[*cache]time.Time) (due []*cache, next <
 	return due, time.After(wait)
 }
 
-// maintain settles pending slots, notices full caches, and restores the table if another program deleted it.
+// maintain does the periodic upkeep of the table for direct forwarding. It restores the table if another
+// program deleted it, and notices full flow caches. It also completes the switch of slots to their new Nodes,
+// which is delayed so that handshakes in progress can finish (see writeSlot).
 func (f *Forwarder) maintain(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -290,6 +295,8 @@ func (g *group) canForgetDrain(d *drain, now time.Time) bool {
 	return timedOut || hasTooMany
 }
 
+// hasRemovedTargets reports whether a group still keeps the drain record of a target that has left it. The
+// cache then needs occasional scans even without flows, because only a scan deletes such a record.
 func (c *cache) hasRemovedTargets() bool {
 	for _, g := range c.groups {
 		for _, d := range g.drains {

@@ -140,6 +140,8 @@ func (l *Tracker[K, T]) Shed(capacity int) (items []T) {
 	return items
 }
 
+// find returns the holder that a path or a prefix of one names, such as a tenant or one of its clients. It
+// returns nil if that holder has no entries. The empty path names the root, which holds the total.
 func (l *Tracker[K, T]) find(path []K) *holder[K, T] {
 	h := &l.root
 	for _, key := range path {

@@ -214,6 +214,8 @@ func (c *Checker) add(p lb.Probe, id lb.TenantID, now time.Time) *state {
 	return s
 }
 
+// remove stops checking a probe that SetProbes no longer lists, and forgets its health status. A check that is
+// already running finishes, and its result is discarded. The caller must hold c.mu.
 func (c *Checker) remove(s *state) {
 	s.removed = true
 	delete(c.probes, s.Probe)
@@ -321,6 +323,8 @@ func (c *Checker) dispatch(now time.Time, window time.Duration) {
 	}
 }
 
+// start hands a due health check to an idle worker, or to a new one, and counts it toward the concurrency
+// limit. The caller must hold c.mu, and must have checked that the limit allows it.
 func (c *Checker) start(s *state, now time.Time) {
 	c.limiter.acquire(s, now)
 	s.started, s.recheck = now, false
@@ -360,7 +364,9 @@ func (c *Checker) check(s *state) {
 	c.dispatch(now, 0)
 }
 
-// recordResult updates the status of s and the time of its next check.
+// recordResult updates a target's health status with the result of a check, and sets the time of the next one.
+// It ignores a failure that this host caused by lacking resources or by stalling, so that an overloaded proxy
+// does not remove healthy targets. The caller must hold c.mu.
 func (c *Checker) recordResult(s *state, err error, now time.Time) {
 	took := now.Sub(s.started)
 	// Jitter spreads out probes that were added at the same time.
@@ -430,6 +436,9 @@ func (s *state) nextStatus(now time.Time) lb.HealthStatus {
 	return s.Status
 }
 
+// setStatus publishes a changed health status, and signals Changed, so that the proxy updates its data planes.
+// A hint, which speeds up the checks while a change is expected, ends when the target becomes or stops being
+// Healthy. The caller must hold c.mu.
 func (c *Checker) setStatus(s *state, status lb.HealthStatus, now time.Time) {
 	if status == s.Status {
 		return

@@ -70,6 +70,9 @@ func dial(to netip.AddrPort, check lb.Check) (net.Conn, error) {
 	return conn, nil
 }
 
+// awaitHandshake waits until the TCP handshake that dial has started for a health check succeeds, fails or
+// times out. If this process cannot poll the socket, it returns ENOSPC, which IsLocalError keeps from counting
+// against the target.
 func (c checkConn) awaitHandshake(address unix.Sockaddr, timeout time.Duration) error {
 	if c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
 		return unix.ENOSPC // The runtime could not add the socket to its poller.

@@ -40,6 +40,10 @@ type host struct {
 // even if its processes are overloaded. An address that ignores four attempts becomes Unhealthy.
 func (c *Checker) RunHeartbeats(ctx context.Context) { c.runHeartbeats(ctx, startHandshake) }
 
+// runHeartbeats implements RunHeartbeats, which sends a SYN to each healthy target every second to find dead
+// machines between health checks. These heartbeats are unrelated to those between proxies. A silent target
+// becomes Unhealthy at once if others of its tenant answer, and otherwise only gets an early check. Tests
+// replace start.
 func (c *Checker) runHeartbeats(ctx context.Context, start func(netip.AddrPort) handshake) {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()

@@ -91,6 +91,9 @@ func (p *limiter) next() *state {
 	return p.waiting[0].waiting[0].waiting[0]
 }
 
+// addressFor returns the record that counts a tenant's running and queued health checks for one target
+// address, and creates it and the tenant's record if necessary. The limiter uses both counts to keep one slow
+// target or tenant from taking all concurrent checks.
 func (p *limiter) addressFor(id lb.TenantID, addr netip.Addr) *address {
 	t := p.tenants[id]
 	if t == nil {

@@ -29,6 +29,8 @@ func CheckOnce(p lb.Probe) error {
 	return err
 }
 
+// runProbe runs one health check of a target on a new connection, and returns nil if it passes. A failure to
+// connect wraps errConnecting, so that callers can tell it from a bad response.
 func runProbe(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)
 	address := netip.AddrPortFrom(p.Address, p.Check.Port)
@@ -47,7 +49,9 @@ func connectTimeout(c lb.Check) time.Duration {
 	return c.Timeout
 }
 
-// probeConn runs a health check on an established connection.
+// probeConn runs a health check on an established connection. A lenient check fails only for a timeout, a
+// local error or a 5xx status. It passes with status 429, and its other errors are marked as inconclusive,
+// which leaves the decision to the caller.
 func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
 	if c.Kind == lb.CheckTCP {
 		return nil // Any data, even a PROXY header, would complete the handshake.
@@ -115,7 +119,9 @@ func probeProtocol(conn net.Conn, address string, c lb.Check) error {
 	return fmt.Errorf("unsupported health check type %q", c.Kind)
 }
 
-// probeHTTP sends a GET request and checks the status line. It ignores the rest of the response.
+// probeHTTP sends the GET request of a health check, and reads only the status line. Statuses 200 to 399 pass,
+// as do the check's additional codes. The path is written into the request as it is, so it must not contain
+// spaces or control characters, which could inject headers.
 func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	path := c.Path
 	if path == "" {

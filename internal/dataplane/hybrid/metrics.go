@@ -23,7 +23,9 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 // Describe implements prometheus.Collector. It describes nothing, because the registries do the checks.
 func (*Metrics) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. It exports the metrics of the nftables and builtin data planes as
+// those of one. Both have some series with the same name and labels, which Prometheus would reject as
+// duplicates, so it adds those up.
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	byName := map[string]*dto.MetricFamily{}
 	for _, registry := range []*prometheus.Registry{m.UserSpace, m.Kernel} {

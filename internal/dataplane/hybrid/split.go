@@ -114,7 +114,9 @@ func copyPools(to, from *lb.Snapshot, f *lb.Frontend) {
 	}
 }
 
-// splitListeners separates the listeners of the given tenants' frontends from the others.
+// splitListeners divides a Config's listeners between the kernel's data plane and the one in the proxy
+// process, which serves the frontends in inUserSpace, such as those with the PROXY protocol. all must be
+// sorted by socket, and both results keep that order.
 func splitListeners(all []*lb.Listener, inUserSpace map[lb.TenantID]*lb.Snapshot) (kernel, userSpace []*lb.Listener) {
 	var positions []int
 	for _, t := range inUserSpace {

@@ -142,7 +142,9 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	return out, problems
 }
 
-// missingCertificates returns one problem for each Route with a host that lacks the expected default certificate.
+// missingCertificates returns one problem for each Route with a host that lacks the expected default
+// certificate. The hosts meant are those without a TLS Secret of their own. HTTPS fails for them if there is
+// no default certificate, or if it is for other names, and the problem tells the Route's owner so.
 func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
 	leafOf := func(id lb.CertificateID) *x509.Certificate {
 		if c := config.Certificates[id]; c != nil && c.Parsed != nil {

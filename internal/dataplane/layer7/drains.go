@@ -64,7 +64,8 @@ func (d *Dataplane) trackDrains(in *lb.Config, c *Config) {
 	d.drains = deadlines
 }
 
-// drainingTargets returns the drain timeout of each draining target of c's backends.
+// drainingTargets returns the drain timeout of each draining target of c's backends. trackDrains turns these
+// into the deadlines by which the connections to those targets must end.
 func drainingTargets(in *lb.Config, c *Config) map[drain]time.Duration {
 	timeouts := map[drain]time.Duration{}
 	for id := range c.Backends {

@@ -38,6 +38,8 @@ func failOver(r, previous *lb.Route, s *lb.Snapshot, health lb.Health) *lb.Route
 	return &out
 }
 
+// usesPriorities reports whether any rule of r has a standby backend, which gets requests only while the
+// preferred ones have no eligible target. failOver skips all other Routes.
 func usesPriorities(r *lb.Route) bool {
 	for _, h := range r.Hosts {
 		for _, rule := range h.Rules {

@@ -128,6 +128,7 @@ func (l *Listener) Problem(reason, message string) lb.Problem {
 	return lb.Problem{Object: l.object(), Reason: reason, Message: message}
 }
 
+// object identifies the LoadBalancer port that l serves, as the subject of an lb.Problem.
 func (l *Listener) object() lb.ObjectRef {
 	return lb.ObjectRef{
 		Kind:      lb.KindLoadBalancer,

@@ -148,6 +148,8 @@ func routeWithSharedPools(r *lb.Route, sharedIDs map[lb.PoolID]lb.PoolID) *lb.Ro
 	return &out
 }
 
+// ruleWithSharedPools returns a copy of rule that refers to shared backends instead of its Route's own pools.
+// A tenant's Routes that lead to the same Service then use one Backend, which saves memory and connections.
 func ruleWithSharedPools(rule lb.Rule, sharedIDs map[lb.PoolID]lb.PoolID) *lb.Rule {
 	replace := func(id lb.BackendID) lb.BackendID {
 		if shared, ok := sharedIDs[id.Pool]; ok {

@@ -224,6 +224,8 @@ func (c *compiler) backend(id lb.BackendID, r *lb.Route, poolID lb.PoolID, maxEn
 	return b
 }
 
+// equal reports whether a newly compiled Backend is the same as the previous one. The compiler then keeps the
+// previous pointer, which marks the Backend as unchanged.
 func (b *Backend) equal(other *Backend) bool {
 	return b.Backend == other.Backend &&
 		b.ClientCertificate == other.ClientCertificate &&

@@ -34,6 +34,8 @@ type addressEditor interface {
 	RemoveAddress(hostaddr.Owner, netip.Addr) error
 }
 
+// newHostAddresses returns the tracker that adds load balancer addresses (vips) to this host, and removes
+// those that it added when they are no longer needed.
 func newHostAddresses(o Options, inNamespace func(func() error) error, vips *refSet[netip.Addr]) *hostAddresses {
 	owner := hostaddr.NFTablesOwner(o.Table)
 	return &hostAddresses{
@@ -184,6 +186,8 @@ func (h *hostAddresses) addOne(a netip.Addr, listHost func() (map[netip.Addr]boo
 	return nil
 }
 
+// remove takes load balancer addresses that are no longer needed off this host. An address that cannot be
+// removed stays pending, so the next sync tries again.
 func (h *hostAddresses) remove(addresses []netip.Addr) {
 	for _, a := range addresses {
 		if err := h.ports.RemoveAddress(h.owner, a); err != nil {

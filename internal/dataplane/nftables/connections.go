@@ -20,7 +20,8 @@ type connections struct {
 	probes                              *prober
 }
 
-// openConnections opens all sockets in the namespace that Options.Namespace names.
+// openConnections opens the data plane's own sockets to the kernel, in the network namespace that
+// Options.Namespace names: netlink sockets for nftables and conntrack, and the prober's raw sockets.
 func openConnections(namespace string) (*connections, error) {
 	ns, err := openNamespace(namespace)
 	if err != nil {

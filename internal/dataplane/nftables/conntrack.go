@@ -163,6 +163,8 @@ func dumpFiltered(c *nl.Conn, family byte, filter nl.Attrs, each func(*flow)) er
 	})
 }
 
+// decode fills f from the netlink attributes of a conntrack entry. The original direction gives the client and
+// the load balancer address, and the source of the reply direction gives the target.
 func (f *flow) decode(a nl.Attrs) {
 	for t, v := range a.All() {
 		switch t {
@@ -194,6 +196,8 @@ func (f *flow) decode(a nl.Attrs) {
 	}
 }
 
+// decodeTCP reads the TCP state of a conntrack entry, and whether either side has unacknowledged data or has
+// begun to close the connection.
 func (f *flow) decodeTCP(a nl.Attrs) {
 	for t, v := range a.All() {
 		switch {
@@ -207,6 +211,7 @@ func (f *flow) decodeTCP(a nl.Attrs) {
 	}
 }
 
+// tuple decodes the addresses, ports and protocol of one direction of a conntrack entry.
 func tuple(v []byte) (source, destination netip.AddrPort, protocol byte) {
 	var src, dst netip.Addr
 	var sport, dport uint16

@@ -39,7 +39,9 @@ func newKernelTable(log *slog.Logger, l *layout, conn *nl.Conn) *kernelTable {
 // reset forgets everything that is known about the kernel's ruleset.
 func (k *kernelTable) reset() { *k = *newKernelTable(k.log, k.layout, k.conn) }
 
-// commit applies c and records whether another program has changed the ruleset in the meantime.
+// commit applies c and records whether another program has changed the ruleset in the meantime. The kernel's
+// generation number grows by one with each transaction, so a larger step reveals such a change. checkDrift
+// then checks whether it affected Fairlead's table.
 func (k *kernelTable) commit(c *change) error {
 	if c.empty() {
 		return nil

@@ -112,6 +112,8 @@ type directCounter interface {
 	Counts() (tenants map[lb.TenantID]direct.TenantCounts, denied uint64)
 }
 
+// newLimiter returns the limiter, which enforces the tenants' connection limits by polling conntrack, and also
+// runs the SYN flood protection. It does nothing until run is called.
 func newLimiter(o Options, main *layout, conns *connections, table limitedTable, direct directCounter, done <-chan struct{}) *limiter {
 	l := &limiter{
 		log:          o.Logger,
@@ -186,7 +188,8 @@ func (l *limiter) usage() map[lb.TenantID]dataplane.Usage {
 	return usage
 }
 
-// run enforces the limits until done is closed.
+// run periodically enforces the tenants' connection limits and updates the SYN flood protection, until done is
+// closed.
 func (l *limiter) run(done <-chan struct{}) {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()

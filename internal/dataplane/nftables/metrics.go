@@ -46,6 +46,8 @@ type metricsState struct {
 	flooded []lb.Socket
 }
 
+// metricsState copies what a Prometheus scrape needs from the data plane. The scrape can then read the
+// kernel's counters without holding d.mu, which would delay updates.
 func (d *Dataplane) metricsState() metricsState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -176,6 +178,8 @@ type balancer struct {
 	name   string
 }
 
+// collectFloodedPorts exports, for each load balancer, how many of its ports answer with SYN cookies because
+// of a SYN flood.
 func (m *metrics) collectFloodedPorts(out chan<- prometheus.Metric, flooded []lb.Socket, served map[lb.Socket]lb.FrontendID) {
 	counts := map[balancer]int{}
 	for _, at := range flooded {
@@ -256,6 +260,8 @@ func (m *metrics) addDirectConnections(seen map[lb.FrontendID]frontendCounter, s
 	}
 }
 
+// collectRejected exports the number of rejected packets by reason, from the main table's named counters.
+// deniedDirectly counts the packets that source ranges denied in direct forwarding, which has its own table.
 func (m *metrics) collectRejected(out chan<- prometheus.Metric, deniedDirectly uint64) {
 	counts, err := m.layout.table.Counters(m.conns.reads)
 	for name, n := range counts {

@@ -70,7 +70,9 @@ func newTableModel(log *slog.Logger, l *layout, direct directPorts, orphanTimeou
 	}
 }
 
-// load replaces the cached kernel state with r. The caller must then rebuild the desired state.
+// load replaces the model's record of what the kernel's table contains with r, a fresh read of that table. The
+// next change is then computed against the real contents, including those that an earlier process left. The
+// caller must then rebuild the desired state.
 func (m *tableModel) load(r *kernelState) {
 	m.stale = true
 	m.createTable, m.replaceTable = !r.current, r.exists && !r.current

@@ -141,6 +141,8 @@ func (m *tableModel) updateTargetPortRef(o *pool, p *lb.Pool) {
 	}
 }
 
+// dropPool forgets an lb.Pool that has left the configuration. It releases the pool's target port and its slot
+// table, the map that picks a target for new connections, which other pools may still share.
 func (m *tableModel) dropPool(key poolKey) {
 	o := m.pools[key]
 	if o == nil {

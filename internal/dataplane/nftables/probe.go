@@ -16,6 +16,8 @@ import (
 // invalid sequence number, which the peer answers with an ACK.
 type prober struct{ fd4, fd6 int }
 
+// newProber opens the raw sockets with which the data plane provokes a packet on an idle TCP connection that
+// it must end. The nftables rules can reset a connection only in response to a packet.
 func newProber() (*prober, error) {
 	p := &prober{-1, -1}
 	var err error

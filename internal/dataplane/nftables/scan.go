@@ -54,6 +54,8 @@ type scan struct {
 	local *localTargets
 }
 
+// newScan returns the empty state for one pass over the kernel's conntrack entries. The pass counts the
+// connections of draining targets and frontends, and collects the entries that must be terminated.
 func newScan(now time.Time, model *tableModel, drains *drainTracker, addresses *hostAddresses, silence *silenceTracker) *scan {
 	return &scan{
 		model:           model,

@@ -45,7 +45,9 @@ func newSentinelWatcher(log *slog.Logger, conn conntrackWriter) *sentinelWatcher
 	return &sentinelWatcher{log: log, conn: conn, known: map[sentinel]time.Time{}}
 }
 
-// run checks the sentinels of the flows that listFlows returns, until done is closed.
+// run deletes the UDP flows to Pods that have left their Service, for flows that pass through a node port of
+// this host. kube-proxy misses those flows, but it does delete a sentinel: a dummy conntrack entry that the
+// watcher keeps for each such Pod. run checks the sentinels periodically, until done is closed.
 func (w *sentinelWatcher) run(done <-chan struct{}, listFlows func(*hostList) (map[sentinel][]flow, error)) {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()

@@ -32,6 +32,8 @@ type slotTableSet struct {
 	dirty map[*slotTable]struct{}
 }
 
+// newSlotTableSet returns an empty registry of slot tables. A slot table is the map that picks a target for a
+// new connection, and has a conntrack mark that its connections carry.
 func newSlotTableSet() *slotTableSet {
 	return &slotTableSet{
 		groups:      map[groupKey]*group{},
@@ -233,7 +235,9 @@ func (all *slotTableSet) resetDesired() {
 	clear(all.byCheck)
 }
 
-// load replaces the cached kernel state with r.
+// load records which slot tables (the maps that pick a target for a new connection) the kernel has, according
+// to r. It adopts unknown ones, such as those of an earlier process, and claims their conntrack marks, which
+// open connections may still carry.
 func (all *slotTableSet) load(r *kernelState) {
 	for _, s := range all.byMark {
 		s.have, s.listed = nil, false

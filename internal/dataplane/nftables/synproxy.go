@@ -79,6 +79,8 @@ type protectedPort struct {
 
 func synProxyTable(main nft.Table) nft.Table { return inetTable(main.Name + "_synproxy") }
 
+// newSYNProxy returns the part of the flood protection that makes the kernel answer SYNs to flooded ports with
+// SYN cookies. It only describes the sets of its nftables table, which exists only during a flood.
 func newSYNProxy(log *slog.Logger, main *layout, conns *connections, serves func(lb.Socket) bool) *synProxy {
 	p := &synProxy{
 		log:         log,

@@ -22,7 +22,8 @@ func LocalHeader(version int) (string, bool) {
 	return "", false
 }
 
-// Header returns the header for a TCP connection from client to the frontend address front.
+// Header returns the PROXY protocol header for a TCP connection from client to the frontend address front. The
+// proxy sends it to the target before any data, so that the target learns the client's address.
 func Header(version int, client, front netip.AddrPort) []byte {
 	v4 := client.Addr().Is4() && front.Addr().Is4()
 	if version == 1 {

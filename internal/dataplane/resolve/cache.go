@@ -33,7 +33,8 @@ func readFile(path string) (map[string][]netip.Addr, error) {
 	return out, nil
 }
 
-// writeFile replaces the cache file atomically.
+// writeFile atomically replaces the cache file, which preserves the resolved addresses of targets' DNS names
+// across restarts of the proxy.
 func writeFile(path string, names map[string][]netip.Addr) error {
 	text, err := json.Marshal(names)
 	if err != nil {

@@ -61,7 +61,8 @@ func (t *limiter) acquire(ctx context.Context, tenant lb.TenantID) (done func(),
 	return nil, false
 }
 
-// dispatch starts as many queued lookups as the limits allow. The caller must hold t.mu.
+// dispatch starts as many queued DNS lookups as the limits allow. The tenant with the fewest running lookups
+// goes first, so that one tenant's slow names cannot hold up the others. The caller must hold t.mu.
 func (t *limiter) dispatch() {
 	for t.running < t.max {
 		var next lb.TenantID

@@ -267,7 +267,8 @@ func (r *Resolver) Close() {
 	}
 }
 
-// poll resolves a name periodically until ctx is done.
+// poll resolves the DNS name of a target periodically until ctx is done. After a failure it backs off,
+// starting with a short delay if the name has no addresses yet.
 func (r *Resolver) poll(ctx context.Context, name string, s *state) {
 	failures := 0
 	timer := time.NewTimer(0)
@@ -315,7 +316,9 @@ func (r *Resolver) lookup(ctx context.Context, name string) ([]netip.Addr, error
 	return found, err
 }
 
-// recordResult applies the result of a lookup and reports whether the name has any addresses.
+// recordResult applies the result of a lookup and reports whether the name has any addresses. A failed lookup
+// keeps the known addresses. An address that is missing from an answer stays for Options.Retention, because a
+// DNS server may return a different subset each time.
 func (r *Resolver) recordResult(name string, s *state, found []netip.Addr, err error) bool {
 	now := time.Now()
 	r.mu.Lock()

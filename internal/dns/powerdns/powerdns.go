@@ -64,7 +64,8 @@ func (p *Publisher) Get(ctx context.Context, name string) (dns.Record, error) {
 	return dns.FromRRSets(name, sets), nil
 }
 
-// Set implements dns.Publisher.
+// Set implements dns.Publisher. In one request to the PowerDNS API, it replaces the record sets of desired,
+// and deletes the types that only current has.
 func (p *Publisher) Set(ctx context.Context, current, desired dns.Record) error {
 	var z zone
 	next := desired.RRSets()

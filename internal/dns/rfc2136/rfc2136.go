@@ -83,7 +83,8 @@ func (p *Publisher) query(ctx context.Context, name, kind string) (sets []dns.RR
 	return sets, nil
 }
 
-// Set implements dns.Publisher.
+// Set implements dns.Publisher. It sends a dynamic DNS update, which the server applies only if the name's
+// owner is still that of current.
 func (p *Publisher) Set(ctx context.Context, current, desired dns.Record) error {
 	update, err := p.newUpdate(current, desired)
 	if err != nil {

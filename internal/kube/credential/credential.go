@@ -231,7 +231,8 @@ func (r *Renewer) Run(ctx context.Context) {
 	}
 }
 
-// learnCAs reads the hub's CA bundle if that is due, from a namespace that no other tenant can write to.
+// learnCAs reads the hub's CA bundle if that is due, from a namespace that no other tenant can write to. This
+// lets an agent or proxy follow a rotation of the hub's CA without a new kubeconfig.
 func (r *Renewer) learnCAs(ctx context.Context, now time.Time) {
 	token := r.current.Load()
 	if token.IsJoinToken() || now.Before(r.nextLearn) {
@@ -338,7 +339,8 @@ func (r *Renewer) exchangeJoinToken(ctx context.Context, now time.Time) error {
 	return r.adopt(ctx, token)
 }
 
-// renew replaces the current token if that is due, and publishes the expiry.
+// renew replaces the token with which an agent or proxy authenticates to the hub, if that is due or the token
+// has not been saved yet. It also records the token's expiry in the hub, for "fairlead check".
 func (r *Renewer) renew(ctx context.Context, now time.Time) error {
 	token := *r.current.Load()
 	if token != r.saved || due(token, now) {

@@ -150,7 +150,8 @@ func convertGatewaySpec(spec object) {
 	}
 }
 
-// convertSessionPersistence handles the fields that Gateway API 1.7 has moved into "cookie" and "header".
+// convertSessionPersistence rewrites a sessionPersistence of Gateway API 1.7, which has moved fields into
+// "cookie" and "header", to the older layout of the Go type that Fairlead reads.
 func convertSessionPersistence(session object) {
 	cookie, _ := session["cookie"].(object)
 	if lifetime := cookie["lifetimeType"]; lifetime != nil {

@@ -70,7 +70,8 @@ func (i Installation) Unchanged(previous Installation) bool {
 	return maps.Equal(i.definitions, previous.definitions)
 }
 
-// diagnose sets Problems and Warnings. It names one CRD of each unsupported release.
+// diagnose checks whether Fairlead supports the cluster's Gateway API CRDs. It sets Problems if Fairlead can
+// serve no Gateways with them, and Warnings if it still can. It names one CRD of each unsupported release.
 func (i *Installation) diagnose() {
 	oldest := version.MustParseGeneric(oldestRelease)
 	newest := version.MustParseGeneric(newestRelease)

@@ -377,7 +377,8 @@ func (k *Allocator) confirm(ctx context.Context, name string, ref ipam.Ref) erro
 	return k.refresh(ctx, name)
 }
 
-// refresh replaces the in-memory state of an Address with the API server's.
+// refresh replaces the in-memory state of an Address with the API server's. The allocator calls it when its
+// own state may be wrong, for example after a write that conflicted or whose result is unknown.
 func (k *Allocator) refresh(ctx context.Context, name string) error {
 	defer k.trackDeletions(name)()
 	a, err := k.get(ctx, name)

@@ -39,6 +39,8 @@ func (k *Allocator) ReservationsOf(pool string) (out []v1alpha1.ReservedAddress)
 	return out
 }
 
+// toReservedAddress converts a reservation, which keeps a released address for its former holder, to an entry
+// of the AddressPool's status.reserved. That list preserves reservations across restarts of the manager.
 func toReservedAddress(r ipam.Reservation) v1alpha1.ReservedAddress {
 	saved := v1alpha1.ReservedAddress{
 		Address:          r.Key.Address.String(),

@@ -46,7 +46,8 @@ const (
 	maxAnnouncedBy = 500
 )
 
-// Describe returns the new status of a LoadBalancer. It keeps the fields that other controllers own.
+// Describe computes the new status of a LoadBalancer from the validated request and from b, the result of its
+// backend. All backends get their conditions from it. It keeps the fields that other controllers own.
 func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	s := *req.LoadBalancer.Status.DeepCopy()
 	ports := translate.Ports(req.LoadBalancer)

@@ -123,7 +123,9 @@ func (s *ResourceState) Port(number int32, protocol clusterv1.Protocol) (cluster
 	return s.Ports[i], true
 }
 
-// Status converts s to the Status that Backend.Ensure returns.
+// Status converts s, the state of the hub Service or provider object that implements a LoadBalancer, to the
+// Status that Backend.Ensure returns. The LoadBalancer is programmed if it has an address, s gives no reason
+// against it, and not all of its ports have failed.
 func (s *ResourceState) Status(req *Request) Status {
 	out := Status{Addresses: s.Addresses, Degraded: s.Degraded, ReportsNoTargets: true, RequeueAfter: s.RequeueAfter}
 	out.Ports = req.PortStatuses(func(p clusterv1.PortStatus) clusterv1.PortStatus {

@@ -188,7 +188,9 @@ func (g *WriteFence) Get(ctx context.Context) (*resourcelock.LeaderElectionRecor
 	return g.read(ctx, g.Lock)
 }
 
-// read implements Get with the given lock, so that verifyHub can use ReadLock.
+// read reads the leader election Lease, and checks it for signs that the hub was restored or replaced: a
+// Lease that has disappeared, or is older than one seen before. After such a sign, every call fails. The lock
+// is a parameter so that verifyHub can use ReadLock.
 func (g *WriteFence) read(ctx context.Context, lock resourcelock.Interface) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	g.mu.Lock()
 	before, changed := g.seen, g.changed

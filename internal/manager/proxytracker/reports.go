@@ -26,6 +26,9 @@ type reportStore struct{ f *Tracker }
 func (s reportStore) Add(obj any) error    { return s.set(obj) }
 func (s reportStore) Update(obj any) error { return s.set(obj) }
 
+// set stores a ProxyReport that the watch has delivered, and records that all reports up to its resource
+// version have arrived. The Tracker treats a proxy's exceptions as complete only once that version reaches
+// the one in the Proxy's status.
 func (s reportStore) set(obj any) error {
 	r, ok := obj.(*v1alpha1.ProxyReport)
 	if !ok {
@@ -38,6 +41,8 @@ func (s reportStore) set(obj any) error {
 	return nil
 }
 
+// Delete removes a ProxyReport whose deletion the watch has delivered, which clears that proxy's exceptions
+// in the report's namespace. Like set, it records how far the watch has come.
 func (s reportStore) Delete(obj any) error {
 	r, ok := obj.(*v1alpha1.ProxyReport)
 	if !ok {
@@ -50,7 +55,9 @@ func (s reportStore) Delete(obj any) error {
 	return nil
 }
 
-// Replace replaces all reports with a list taken at the given resource version.
+// Replace replaces all reports with a list taken at the given resource version. The reflector calls it at the
+// start, and whenever it has to list again. A version below the one already reached suggests that the hub was
+// restored, and is reported to onRollback.
 func (s reportStore) Replace(list []any, version string) error {
 	s.f.mu.Lock()
 	reached := s.f.reportVersion

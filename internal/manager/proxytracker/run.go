@@ -85,7 +85,8 @@ func (f *Tracker) Flush() {
 	}
 }
 
-// addEventHandlers registers handlers for Proxies and Leases and waits for them to sync.
+// addEventHandlers feeds Proxies and their Leases into the Tracker, which derives from them which proxies are
+// live and what each has acknowledged. It returns once the Tracker has received all existing ones.
 func (r *Runner) addEventHandlers(ctx context.Context) error {
 	f := r.tracker
 	proxies, err := r.source.Cache.GetInformer(ctx, &v1alpha1.Proxy{})

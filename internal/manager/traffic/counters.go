@@ -43,6 +43,8 @@ func (a *Aggregator) serveCounters(ctx context.Context, session *stream.Session)
 	}
 }
 
+// addCounterReader subscribes an agent's stream to its tenant's traffic counters. The reader collects the
+// increases that the agent has not received yet. The caller must remove it with removeCounterReader.
 func (a *Aggregator) addCounterReader(tenant string) *counterReader {
 	a.mu.Lock()
 	defer a.mu.Unlock()

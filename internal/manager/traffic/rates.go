@@ -104,6 +104,8 @@ func (a *Aggregator) snapshot(ctx context.Context, selector telemetry.Selector, 
 	return snapshot
 }
 
+// ratesBySource returns the current traffic rates of a tenant's objects, separately for each data plane of
+// each proxy. An empty tenant means all tenants. snapshot sums the result by object and by proxy.
 func (a *Aggregator) ratesBySource(tenant string) map[sourceID]amounts {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -117,6 +119,8 @@ func (a *Aggregator) ratesBySource(tenant string) map[sourceID]amounts {
 	return rates
 }
 
+// failingAndBusiestFirst orders the objects in a snapshot of traffic rates by errors, and then by traffic. A
+// snapshot can be cut off at a limit, and this order keeps the objects that matter most.
 func failingAndBusiestFirst(a, b telemetry.ObjectRates) int {
 	return cmp.Or(
 		cmp.Compare(b.ErrorsPerSecond, a.ErrorsPerSecond),

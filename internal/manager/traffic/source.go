@@ -176,7 +176,9 @@ func (s *source) serves(tenant string) bool {
 	return len(s.tenants[tenant]) > 0
 }
 
-// rates returns the traffic per ratePeriod of each object of a tenant, or of all tenants for "".
+// rates returns the traffic per ratePeriod of each object of a tenant, or of all tenants for "". A source is
+// one data plane of one proxy, and the rates are extrapolated from its recent reports. If its next report is
+// overdue, its objects are listed with zero traffic.
 func (s *source) rates(tenant string, now time.Time) amounts {
 	tenants := s.tenants
 	if tenant != "" {

@@ -104,7 +104,9 @@ func (a *Admission) invalidate() {
 	a.stale = true
 }
 
-// Set adds or updates a Route. The caller must not modify it afterwards.
+// Set adds or updates a Route that competes for the tenant's budget, and Decide then reports the effects. The
+// caller must not modify the Route afterwards. While all Routes fit in any order, a.tracker holds their total
+// cost, and Set only adds this one. Otherwise, Decide must consider all Routes again.
 func (a *Admission) Set(c Candidate) {
 	old := a.entries[c.Route.Name]
 	if old != nil && old.Ports == c.Ports && old.Namespace == c.Namespace && reflect.DeepEqual(old.Route, c.Route) {

@@ -29,7 +29,8 @@ func CheckBlock(b *lb.Block) error {
 	return nil
 }
 
-// block returns the memory and the time per request for one copy of a host's block list, which may be nil.
+// block estimates the memory and the time per request that Envoy needs for one copy of a host's block list,
+// which refuses clients by address or header. b may be nil.
 func (m *measurer) block(b *lb.Block) cost {
 	if b == nil {
 		return cost{}

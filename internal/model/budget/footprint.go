@@ -269,7 +269,8 @@ func (f *footprint) host(key hostKey) *hostFootprint {
 	return f.hosts[key]
 }
 
-// addHost adds all costs of v to f, except for that of its rules, which it returns.
+// addHost estimates what one host of a Route costs Envoy, and adds that to the Route's footprint f. It
+// returns the cost of the host's rules separately, because other hosts can inherit those rules.
 func (m *measurer) addHost(f *footprint, route *lb.Route, v *lb.VirtualHost, ports Ports) (*hostFootprint, load) {
 	key := keyOf(route, v.Name)
 	host := f.host(key)
@@ -487,7 +488,9 @@ func (m *measurer) expression(text string) expression {
 	return e
 }
 
-// actionBytes returns the memory for everything but the match and the expression of a rewrite.
+// actionBytes estimates Envoy's memory for what a rule does with a request, such as changing headers,
+// mirroring and CORS. It counts toward the tenant's budget. The match and the expression of a rewrite are
+// estimated elsewhere.
 func actionBytes(rule *lb.Rule) int64 {
 	const shareBytes = 4 * itemBytes
 
@@ -521,6 +524,8 @@ func actionBytes(rule *lb.Rule) int64 {
 	return bytes
 }
 
+// headerBytes estimates the memory that the configuration of header changes takes in Envoy, for the tenant's
+// budget. It is not the size of the headers in a request, which Growth bounds.
 func headerBytes(changes lb.HeaderChanges) int64 {
 	bytes := int64(len(changes.Remove))*itemBytes + textBytes(changes.Remove...)
 	for _, headers := range [][]lb.Header{changes.Set, changes.Add} {

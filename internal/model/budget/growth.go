@@ -233,7 +233,8 @@ func groupReferences(path string) (count int) {
 	return count
 }
 
-// countResponse increases added by what the rule adds to the response.
+// countResponse increases added by the most bytes that the rule can add to one response. It is part of
+// Growth, which bounds how much a tenant's rule can enlarge a request and its response in the shared Envoy.
 func (r *request) countResponse(added size, rule *lb.Rule) {
 	added.add(r.addedBy(rule.ResponseHeaders))
 	if rule.Response != nil {

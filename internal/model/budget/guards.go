@@ -61,7 +61,9 @@ func audienceOf(rule *lb.Rule) audience {
 	return audience(rule.Audience())
 }
 
-// addGuards adds the guards that a rule may need to its cost.
+// addGuards adds to c the memory and time of the guards that may be generated for a rule, so that they count
+// toward the tenant's budget. It only estimates them. If the analysis of the Route has already taken too much
+// work, a regular expression gets a prohibitive cost instead.
 func (m *measurer) addGuards(c *ruleCost, rule *lb.Rule) {
 	if rule.PathType == lb.PathRegex && (m.stopped || m.derivedBytes > maxDerivedBytes) {
 		c.match = c.match.plus(searchPath(rule.Path, largeExpression(regex.MaxProgramSize))) // No host can afford this.

@@ -109,6 +109,8 @@ type tracker struct {
 	work      int64
 }
 
+// newTracker returns an empty running total of what a tenant's Routes cost Envoy after their hosts are
+// merged. Admission adds Routes to it one by one to find out whether they fit the budget.
 func newTracker() *tracker {
 	return &tracker{
 		rules:       costs[load]{},

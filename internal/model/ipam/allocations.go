@@ -190,7 +190,9 @@ func (l *Allocations) UsageOf(namespace string) Usage {
 	return Usage{}
 }
 
-// Set records the allocation e, replacing any entry with the same name.
+// Set records the allocation e, replacing any entry with the same name. An entry is the in-memory form of an
+// Address object. Set only updates the indexes and usage counters from which later allocations are decided,
+// and does not check for conflicts.
 func (l *Allocations) Set(e Entry) {
 	if old, ok := l.entries[e.Name]; ok {
 		if old.Key() == e.Key() {
@@ -219,7 +221,8 @@ func (l *Allocations) Set(e Entry) {
 	l.updateSpare(e.Address)
 }
 
-// Delete removes an entry.
+// Delete removes the entry of the named Address object from the in-memory indexes and usage counters. Its IP
+// address can be allocated again unless another entry or a reservation still has it.
 func (l *Allocations) Delete(name string) {
 	e, ok := l.entries[name]
 	if !ok {
@@ -273,7 +276,9 @@ func updateIndex[K comparable](index map[K]map[string]struct{}, key K, name stri
 	}
 }
 
-// count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1.
+// count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1. Quotas are
+// checked against the namespace counters. An address that several LoadBalancers of one namespace share counts
+// once. count also updates the indexes by holder and by sharing key.
 func (l *Allocations) count(e Entry, sign int) {
 	l.indexPublic(e, sign)
 	if p := l.pools[e.Pool]; p != nil {

@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 )
 
-// checkPool returns a problem if the LoadBalancer cannot use the pool at all.
+// checkPool returns a problem if the LoadBalancer cannot use the address pool at all, whether or not it has
+// free addresses. c.External means that a provider, instead of Fairlead's proxies, serves the LoadBalancer.
 func (c *chooser) checkPool(pool *poolState) *diagnostic.Problem {
 	switch {
 	case pool.Unusable != "":

@@ -55,7 +55,8 @@ func (w Key) String() string {
 	return fmt.Sprintf("port %s of %s", w.Port, w.Address)
 }
 
-// ParseName is the inverse of [Key.Name].
+// ParseName returns what an Address object allocates, which its name encodes: a whole IP address, one port of
+// an address, or one port on all hosts of a proxy pool. It is the inverse of [Key.Name].
 func ParseName(name string) (Key, error) {
 	if a, err := ParseAddressName(name); err == nil {
 		return Key{Address: a}, nil

@@ -19,7 +19,9 @@ type NAT struct {
 // Mapping pairs two ranges of the same size and family.
 type Mapping struct{ Private, Public Range }
 
-// ParseNAT parses spec.nat. The mappings must cover the pool's ranges in each family that they translate.
+// ParseNAT parses an AddressPool's spec.nat, which describes a one-to-one NAT in front of the pool: clients
+// connect to a public address that maps to the allocated one. The mappings must cover the pool's ranges in
+// each family that they translate.
 func ParseNAT(spec []v1alpha1.NATMapping, ranges []Range) (NAT, error) {
 	var nat NAT
 	var private []Range
@@ -43,6 +45,8 @@ func ParseNAT(spec []v1alpha1.NATMapping, ranges []Range) (NAT, error) {
 	return nat, nil
 }
 
+// parseMapping parses one entry of an AddressPool's spec.nat. The NAT maps private to public addresses one to
+// one, so both ranges must have the same size and IP family.
 func parseMapping(text v1alpha1.NATMapping) (Mapping, error) {
 	private, err := parseAddressOrRange(text.Private)
 	if err != nil {
@@ -60,6 +64,8 @@ func parseMapping(text v1alpha1.NATMapping) (Mapping, error) {
 	return Mapping{private, public}, nil
 }
 
+// parseAddressOrRange parses one side of a NAT mapping. Unlike ParseRange, it also accepts a single address,
+// and it rejects a range that starts at 0.0.0.0 or ::.
 func parseAddressOrRange(text string) (Range, error) {
 	if _, err := netip.ParseAddr(text); err == nil {
 		text += "-" + text

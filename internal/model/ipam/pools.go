@@ -47,7 +47,9 @@ func (p *poolState) sizeOf(f Family) (size int64) {
 	return size
 }
 
-// SetPools replaces the pools. An address that is in several pools belongs to the oldest usable one.
+// SetPools replaces the pools. An address that is in several pools belongs to the oldest usable one. Existing
+// allocations are kept, and the new pools' counters and free addresses are rebuilt from them. Reservations
+// that the new pools do not allow end.
 func (l *Allocations) SetPools(pools []Pool) {
 	pools = slices.Clone(pools)
 	slices.SortFunc(pools, func(a, b Pool) int {
@@ -165,7 +167,9 @@ type Counts struct {
 	NATProblem string
 }
 
-// CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
+// CountsOf returns how many addresses or ports of an address pool are free and in use, and its configuration
+// problems, mainly for the AddressPool's status and metrics. It returns zero counts if the pool does not
+// exist.
 func (l *Allocations) CountsOf(pool string) Counts {
 	p := l.pools[pool]
 	if p == nil {

@@ -220,7 +220,9 @@ func portList(ports []Port) string {
 	return "one of the ports " + diagnostic.List(names, 3)
 }
 
-// portsAt allocates either all requested ports on one address or none.
+// portsAt allocates either all requested ports on one address or none. It serves address pools that allocate
+// single ports, so that LoadBalancers share an address. It only returns the steps to take, after checking
+// that the ports are available and fit the quota.
 func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diagnostic.Problem) {
 	if p := c.checkVacant(pool, at); p != nil {
 		return nil, p
@@ -425,7 +427,9 @@ func (c *chooser) addPorts(pool *poolState, kept Entry, has map[Port]bool) (got 
 	return got, problem
 }
 
-// freePorts returns how many port numbers in the pool are not used by any protocol.
+// freePorts returns how many port numbers in the pool are not used by any protocol. It is the basis of the
+// free count of a pool that allocates single ports. A pool with Hosts offers one range of ports on the
+// proxies' own addresses, and other pools offer all ports of each address.
 func (p *poolState) freePorts() int64 {
 	if p.Hosts != "" {
 		used := map[int32]struct{}{}

@@ -39,6 +39,9 @@ func (p position) less(o position) bool {
 	return p.rangeIndex < o.rangeIndex || p.rangeIndex == o.rangeIndex && p.address.Less(o.address)
 }
 
+// newRangeAllocator returns the search for free addresses in one IP family of an address pool. cuts are the
+// parts of the pool's ranges that belong to older pools. The size stops at MaxInt64, which an IPv6 range can
+// exceed.
 func newRangeAllocator(ranges []Range, cuts []ownedRange) *rangeAllocator {
 	a := &rangeAllocator{ranges: ranges, overlaps: cuts}
 	for _, r := range ranges {

@@ -144,7 +144,9 @@ func (l *Allocations) ReservationFor(e Entry) (Reservation, bool) {
 	return Reservation{}, false
 }
 
-// endReservations removes the matching reservations of a pool, and reports whether there were any.
+// endReservations removes the matching reservations of a pool, and reports whether there were any. A
+// reservation keeps a released address or port for its former holder. After the last one ends, the address
+// returns to the search for free ones.
 func (l *Allocations) endReservations(pool string, matches func(*Reservation) bool) bool {
 	all := l.reservations[pool]
 	kept := all[:0]

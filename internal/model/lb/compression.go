@@ -8,7 +8,9 @@ import (
 // Compression selects the encodings that a Rule offers for its responses.
 type Compression struct{ Gzip, Brotli, Zstd bool }
 
-// omitCompression returns a copy of r that does not compress, and a warning. Clients can do without it.
+// omitCompression returns a copy of r that does not compress, and a warning. It is for a data plane that
+// supports everything in r except compression. Other missing features make a Route refuse its requests, but
+// clients can do without this one.
 func (s HTTPSupport) omitCompression(tenant TenantID, r *Route) (*Route, *Problem) {
 	plain := *r
 	plain.Hosts = slices.Clone(r.Hosts)

@@ -79,6 +79,9 @@ type defaultCertificateIndex struct {
 	hosts   map[tenantHost]bool
 }
 
+// indexDefaultCertificate collects the hosts that the Routes of one port allow to use the hub's default
+// certificate. That certificate covers the names of all tenants, so a tenant that served it for any name
+// could impersonate another.
 func indexDefaultCertificate(routes []Attachment) defaultCertificateIndex {
 	index := defaultCertificateIndex{tenants: map[TenantID]bool{}, hosts: map[tenantHost]bool{}}
 	for _, a := range routes {

@@ -81,6 +81,8 @@ func (c *Changes) addSnapshot(id TenantID, old, next *Snapshot) {
 	})
 }
 
+// appendFrontends appends a change for each frontend that was added, removed or modified between two
+// configurations. Both lists must be sorted by ID.
 func appendFrontends(to []FrontendChange, old, next []*Frontend) []FrontendChange {
 	if sameSlice(old, next) {
 		return to
@@ -100,6 +102,8 @@ func appendFrontends(to []FrontendChange, old, next []*Frontend) []FrontendChang
 	return to
 }
 
+// diffListeners returns the listeners that were added, removed or modified between two configurations. A
+// Listener is a socket on this host, not a Gateway's listener. Both lists must be sorted by socket.
 func diffListeners(old, next []*Listener) []ListenerChange {
 	if sameSlice(old, next) {
 		return nil
@@ -123,6 +127,8 @@ func diffListeners(old, next []*Listener) []ListenerChange {
 	return out
 }
 
+// diffTargets returns the targets that were added, removed or modified between two versions of a Group.
+// Either can be nil.
 func diffTargets(old, next *Group) []TargetChange {
 	var o, n []Target
 	if old != nil {
@@ -143,6 +149,8 @@ func diffTargets(old, next *Group) []TargetChange {
 	return out
 }
 
+// diffHealth returns the health check results that differ between two configurations, sorted by check and
+// address. A missing result counts as Unchecked.
 func diffHealth(old, next Health) []HealthChange {
 	if sameMap(old, next) {
 		return nil
@@ -349,6 +357,8 @@ func set[K comparable, V any](m map[K]*V, k K, v *V) {
 	}
 }
 
+// cloneHealth returns a deep copy of h, so that Changes.ApplyTo can edit the results without changing the
+// original Config.
 func cloneHealth(h Health) Health {
 	if h == nil {
 		return nil

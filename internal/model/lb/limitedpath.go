@@ -102,6 +102,8 @@ func requiredWords(re *syntax.Regexp) (words []string) {
 	return words
 }
 
+// containsInOrder reports whether text contains all words in the given order, without overlaps. SimilarPaths
+// uses it as a cheap test of whether a request's path could be another spelling of a rate-limited path.
 func containsInOrder(text string, words []string) bool {
 	for _, word := range words {
 		_, rest, found := strings.Cut(text, word)

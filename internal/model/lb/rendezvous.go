@@ -68,7 +68,9 @@ func newRanking(targets []Target, order []permutation) *ranking {
 
 func (m ranked) score(slot uint64) uint64 { return mix(m.seed + slot*0x9e3779b97f4a7c15) }
 
-// best returns the index of the highest-ranked target for a slot.
+// best returns the index of the highest-ranked target for a slot. NewTable fills each slot with it. The rank
+// comes from weighted rendezvous hashing, so all proxies choose the same target, and removing a target
+// changes only its own slots.
 func (r *ranking) best(slot int) int32 {
 	var first ranked
 	var minCost uint64
@@ -89,7 +91,8 @@ func (r *ranking) best(slot int) int32 {
 	return first.index
 }
 
-// rank returns the indices of all targets in their failover order for a slot.
+// rank returns the indices of all targets in their failover order for a slot. The first is the one that best
+// returns. The others are computed only when a caller looks past that one.
 func (r *ranking) rank(slot int) []int32 {
 	type candidate struct {
 		ranked

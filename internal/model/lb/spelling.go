@@ -465,6 +465,7 @@ func mayRepeatDot(re *syntax.Regexp) bool {
 	return slices.ContainsFunc(re.Sub, mayRepeatDot)
 }
 
+// findGroup returns the capture group with the given number in a parsed regular expression, or nil.
 func findGroup(re *syntax.Regexp, number int) *syntax.Regexp {
 	if re.Op == syntax.OpCapture && re.Cap == number {
 		return re

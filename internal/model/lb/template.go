@@ -60,7 +60,8 @@ var (
 // LiteralTemplate returns the template that stands for text.
 func LiteralTemplate(text string) Template { return Template(strings.ReplaceAll(text, "$", "$$")) }
 
-// Parts parses t. It returns an error for an unknown variable or a single dollar sign.
+// Parts splits t into literal text and variables that describe a request, such as ${uri}. It returns an error
+// for an unknown variable or a single dollar sign.
 func (t Template) Parts() ([]TemplatePart, error) {
 	if t != "" && !strings.Contains(string(t), "$") { // Authentication expands templates for each request.
 		return []TemplatePart{{Text: string(t)}}, nil

@@ -133,6 +133,8 @@ func (c *choice) compareEmptyZonesFirst(a, b Node) int {
 
 func (c *choice) isInEmptyZone(n Node) bool { return n.Zone != "" && c.perZone[n.Zone] == 0 }
 
+// trueFirst is a comparison for sorting that puts true before false. It combines the preferences by which
+// Nodes are chosen to run proxies.
 func trueFirst(a, b bool) int {
 	switch {
 	case a == b:

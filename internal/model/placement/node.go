@@ -34,6 +34,8 @@ func StateOf(node *corev1.Node) State {
 }
 
 // UsesLabel reports whether a DaemonSet's affinity names Label. The proxies of other DaemonSets ignore it.
+// The manager sets that label on Nodes to limit how many run a proxy, and a proxy checks this before it
+// drains because of the label.
 func UsesLabel(set *appsv1.DaemonSet) bool {
 	affinity := set.Spec.Template.Spec.Affinity
 	if affinity == nil || affinity.NodeAffinity == nil {
@@ -79,7 +81,8 @@ type Node struct {
 	Proxy     Proxy
 }
 
-// NewNode describes a Node and its proxy.
+// NewNode extracts from a hub Node what Plan needs to choose the Nodes that run proxies. proxy is the zero
+// value if the Node has none.
 func NewNode(node *corev1.Node, proxy Proxy) Node {
 	n := Node{
 		Name:     node.Name,
@@ -144,7 +147,8 @@ type Proxy struct {
 	Routers []string
 }
 
-// NewProxy describes a Proxy object.
+// NewProxy extracts from a Proxy object what Plan needs to choose the Nodes that run proxies, including the
+// subnets and BGP routers to which the proxy announces addresses.
 func NewProxy(proxy *v1alpha1.Proxy) Proxy {
 	p := Proxy{
 		Phase:      phaseOf(proxy),

@@ -57,7 +57,10 @@ type Observation struct {
 	ReportsCurrent bool
 }
 
-// NewProxy combines a Proxy object with its Lease and its ProxyReports.
+// NewProxy combines a Proxy object with its Lease and its ProxyReports. The result is the view from which the
+// manager decides whether the proxy has applied a change or released an address. The objects arrive through
+// separate watches and may come from different runs of the proxy, so parts that do not match the Proxy's
+// status confirm nothing.
 func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v := &Proxy{
 		Name: p.Name, Pool: p.Spec.Pool, InstanceID: p.Status.InstanceID,

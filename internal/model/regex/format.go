@@ -16,6 +16,8 @@ func Format(re *syntax.Regexp) string {
 	return out.String()
 }
 
+// format writes a parsed regular expression to out as text, for Format. It handles character classes and the
+// nodes that can contain them itself, because re.String takes milliseconds for a class such as [^/].
 func format(out *strings.Builder, re *syntax.Regexp) {
 	switch re.Op {
 	case syntax.OpConcat:

@@ -137,6 +137,8 @@ func (s *Set) charge(length int) error {
 	return nil
 }
 
+// expression parses a tenant's pattern together with the text that Fairlead puts before and after it, and
+// estimates the size of the RE2 program for the whole. Set.Embed caches the result.
 func (e embedding) expression() (*Expression, error) {
 	// The pattern must be valid on its own, because the added group could balance stray parentheses.
 	pattern, err := parse(e.pattern)

@@ -63,7 +63,9 @@ func literalRanges(r rune, flags syntax.Flags) []rune {
 	return ranges
 }
 
-// classSize returns the instructions for a character class, given as pairs of first and last.
+// classSize estimates the number of instructions to which RE2, which Envoy uses, compiles a character class.
+// ranges holds pairs of first and last characters. RE2 matches UTF-8 bytes, so characters beyond ASCII cost
+// more.
 func classSize(ranges []rune) (size int) {
 	const allMultibyte, multibyteRange = 6, 12
 

@@ -266,7 +266,9 @@ func decide(l LoadBalancer, m *Target, s targetCounts) Decision {
 	return d
 }
 
-// decideRemoval handles a target that is being removed permanently.
+// decideRemoval drains a Machine or Node that is being deleted or is no longer selected, or whose
+// LoadBalancer is being deleted. The drain waits for a limited time if an unhealthy Machine has no health
+// check result yet, or if this is the last active target and another one may become active.
 func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	if m.awaitsHealthReport(l) {
 		return Decision{
@@ -346,7 +348,9 @@ func (m *Target) drain(l LoadBalancer, during, after State) Decision {
 	return d
 }
 
-// serve handles a target that should receive traffic.
+// serve returns the state of a Machine or Node that should receive traffic. One healthy report makes it
+// Active. A new target stays Adding while its checks fail, and a target that was Active or Unhealthy keeps
+// that state while there are no results.
 func (m *Target) serve() Decision {
 	d := Decision{State: Adding, DesiredGroupState: v1alpha1.TargetServing}
 	known := m.PreviousState == Active || m.PreviousState == Unhealthy

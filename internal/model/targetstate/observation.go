@@ -85,7 +85,9 @@ func (m *TargetQuery) truncated(p *proxystate.Proxy) bool {
 	return r != nil && r.Truncated
 }
 
-// reportedHealth returns the target's health according to one proxy's report.
+// reportedHealth returns the target's health according to one proxy's report. Proxies do not list healthy
+// targets, so two false results mean healthy only if the report is complete and current, which Observe
+// checks.
 func (m *TargetQuery) reportedHealth(p *proxystate.Proxy) (unhealthy, unchecked bool, why string) {
 	r := p.Reports[m.Namespace]
 	if r == nil {

@@ -181,7 +181,9 @@ type HostnameStatus struct {
 	Contested []string
 }
 
-// HostnameStatuses returns the outcome of Delegate by the name of each Tenant.
+// HostnameStatuses returns, by Tenant name, which requested hostnames each Tenant holds, which stay with
+// another Tenant, and which overlap another's request. It assigns names as Delegate does, and the manager
+// reports the result in the Tenant's status.
 func HostnameStatuses(tenants iter.Seq[*v1alpha1.Tenant], classes iter.Seq[*v1alpha1.LoadBalancerClass]) map[string]HostnameStatus {
 	sorted := inEffectByAge(tenants)
 	owners := assignHostnames(sorted, classes)

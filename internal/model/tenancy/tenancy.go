@@ -75,6 +75,8 @@ func Items[T any](items []T) iter.Seq[*T] {
 	}
 }
 
+// oldest returns the oldest matching object, or the zero value. It breaks the tie when several Tenants claim
+// one namespace, or several classes could be the default.
 func oldest[T metav1.Object](objects iter.Seq[T], matches func(T) bool) T {
 	var result T
 	found := false

@@ -53,6 +53,9 @@ type allocationIndex struct {
 	external externalIndex
 }
 
+// newAllocationIndex returns an empty index of the Address objects of one proxy pool, from which the proxy
+// learns the sockets to serve for each LoadBalancer. hostAddrs are this host's own addresses, for Addresses
+// that allocate a port on all hosts of the pool.
 func newAllocationIndex(pool string, hostAddrs []netip.Addr) *allocationIndex {
 	return &allocationIndex{
 		pool:      pool,
@@ -168,6 +171,8 @@ func parsePort(s string) (lb.Protocol, uint16, bool) {
 	return lb.Protocol(p), uint16(port), ok && err == nil && port > 0
 }
 
+// equal reports whether two versions of an Address give the same sockets to the same LoadBalancers, with the
+// same age and NAT. If so, the index needs no update. Either can be nil.
 func (l *allocation) equal(o *allocation) bool {
 	if l == nil || o == nil {
 		return l == o

@@ -287,7 +287,9 @@ func (b *Builder) syncNamespace(n *namespace) {
 	}
 }
 
-// syncLoadBalancer translates one LoadBalancer and records the changes in d.
+// syncLoadBalancer translates a changed or deleted LoadBalancer into frontends and pools, and records in d
+// what the namespace's next Snapshot must change. A LoadBalancer of another proxy pool produces nothing.
+// Unchanged values keep their pointers, so that comparing configurations stays cheap.
 func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 	l := n.loadBalancers[name]
 	if l == nil {

@@ -79,7 +79,9 @@ func (n *namespace) unresolvedTargets() []lb.UnresolvedTarget {
 	return out
 }
 
-// selects reports whether g matches any LoadBalancer selector for which filter returns true.
+// selects reports whether g matches any LoadBalancer or Route selector for which filter returns true. It is
+// used for TargetGroups with DNS names, so that the proxy neither resolves nor reports the names of an unused
+// group.
 func (n *namespace) selects(g *targetGroup, filter func(*targetSelection) bool) bool {
 	any := func(cs map[string]*targetSelection) bool {
 		for _, c := range cs {

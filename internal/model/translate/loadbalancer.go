@@ -120,7 +120,9 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	return out
 }
 
-// addPools sets the Pool or Split of the frontend of port p, and adds the pools to o.
+// addPools sets the Pool or Split of the frontend of port p, and adds the pools to o. A port without backends
+// forwards to the targets that the LoadBalancer selects. A port with backends gets one pool for each, and
+// splits its connections by weight and priority.
 func (o *outputs) addPools(in *inputs, p clusterv1.Port, frontend *lb.Frontend) {
 	f := familyOf(frontend.ID.Address)
 	add := func(c *targetSelection, pool *lb.Pool) lb.PoolID {

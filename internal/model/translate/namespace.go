@@ -124,7 +124,9 @@ func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names m
 	return n.putTargetGroup(name, next) || n.admissionStale
 }
 
-// admit recomputes which targets fit in the Tenant's quota, if the previous result is stale.
+// admit recomputes which targets fit in the Tenant's quota, if the previous result is stale. It then parses
+// the TargetGroups whose share has changed again, so that the proxy does not serve targets beyond the quota.
+// names holds the resolved addresses of DNS targets.
 func (n *namespace) admit(names map[string][]netip.Addr) {
 	if !n.admissionStale {
 		return

@@ -52,7 +52,8 @@ func Build(o Objects, opts Options) *lb.Config {
 	return New(opts).setAll(o)
 }
 
-// setAll adds all objects and returns the resulting configuration.
+// setAll adds all objects and returns the resulting configuration. Build uses it to translate a complete set
+// of objects at once, for the CLI and tests. A running proxy applies changes one by one instead.
 func (b *Builder) setAll(o Objects) *lb.Config {
 	b.SetNames(o.Names)
 	for _, x := range o.Classes {

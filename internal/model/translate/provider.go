@@ -97,6 +97,9 @@ func (f *validator) validateInfrastructureRef(l *clusterv1.LoadBalancer, tenant 
 	}
 }
 
+// validateProviderClass checks a LoadBalancerClass whose load balancers are implemented by a provider, which
+// is a separate controller for another product. The class must name a template kind of the providers' API
+// group.
 func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 	switch t := class.Spec.InfrastructureTemplate; {
 	case t.APIGroup != ProviderGroup:

@@ -93,7 +93,8 @@ func (n *namespace) markRoutesOfChangedPorts(name string, next *clusterv1.LoadBa
 	}
 }
 
-// admitRoutes converts the changed Routes, and schedules the others whose admission has changed.
+// admitRoutes decides which Routes of a namespace fit the tenant's budget in Envoy, before they are
+// translated. A change to one Route can admit or displace others, so it marks those as dirty too.
 func (b *Builder) admitRoutes(n *namespace) {
 	n.routeBudget.SetLimit(RouteMemory(n.tenant))
 	for key := range n.dirty {

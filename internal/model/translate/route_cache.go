@@ -63,7 +63,8 @@ func (b *Builder) markRoutesDirty(match func(*namespace, *v1alpha1.Route) bool) 
 	}
 }
 
-// syncRoute translates one Route and records the changes in d.
+// syncRoute translates a changed or deleted Route, and records in d what the namespace's next Snapshot must
+// change. Unchanged values keep their pointers, so that comparing configurations stays cheap.
 func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 	current := n.routes[key]
 	next := b.translateRoute(n, current.object)

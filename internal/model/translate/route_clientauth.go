@@ -40,7 +40,8 @@ func (f *validator) routeClientAuth(in *v1alpha1.ClientAuth) *lb.ClientAuth {
 	return auth
 }
 
-// ClientAuth converts and checks the settings for client certificates.
+// ClientAuth converts and checks the settings with which a Route verifies its clients' TLS certificates. It
+// is exported so that the agent can run the same checks on an Ingress.
 func ClientAuth(in *v1alpha1.ClientAuth) (*lb.ClientAuth, error) {
 	bundle, err := CABundle(in.CABundle)
 	if err != nil {

@@ -66,6 +66,9 @@ func (c *routeConverter) convert() *lb.Route {
 	return c.out
 }
 
+// addBackend converts the connection settings of a Route's backend, which is a destination that its rules
+// refer to by name. An invalid backend is omitted and degrades the Route, so only the requests to that
+// backend fail.
 func (c *routeConverter) addBackend(in *v1alpha1.RouteBackend) {
 	if _, err := labels.ValidatedSelectorFromSet(in.Selector); err != nil {
 		c.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has an invalid selector: %v", in.Name, err)

@@ -24,7 +24,8 @@ func listenerID(ref *v1alpha1.ListenerReference) lb.ListenerID {
 	return lb.ListenerID{Port: portNumber(ref.Port), Hostname: ref.Hostname}
 }
 
-// routeListeners converts listeners. One that cannot apply its TLS settings refuses all clients.
+// routeListeners converts the listeners of a Gateway, which a Route carries in spec.listeners. One that
+// cannot apply its TLS settings is kept without certificates, so that it refuses all clients.
 func (c *routeConverter) routeListeners(in []v1alpha1.RouteListener) (out []lb.RouteListener) {
 	for i, l := range in {
 		field := fmt.Sprintf("spec.listeners[%d]", i)
@@ -48,7 +49,8 @@ func (c *routeConverter) routeListeners(in []v1alpha1.RouteListener) (out []lb.R
 	return out
 }
 
-// routeListener returns an error that completes a sentence about clientCABundle.
+// routeListener converts one listener of a Gateway, and validates the CA bundle with which it verifies client
+// certificates. The error completes a sentence about clientCABundle.
 func routeListener(in *v1alpha1.RouteListener) (lb.RouteListener, error) {
 	out := lb.RouteListener{
 		ListenerID:             listenerID(&in.ListenerReference),
@@ -70,6 +72,8 @@ func routeListener(in *v1alpha1.RouteListener) (lb.RouteListener, error) {
 	return out, nil
 }
 
+// backendTLS converts the settings with which the proxy verifies a backend's certificate, and returns nil if
+// there are none. Without subjectAltNames, the certificate must be valid for serverName.
 func backendTLS(in *v1alpha1.BackendTLS) (*lb.BackendTLS, error) {
 	if in == nil {
 		return nil, nil

@@ -62,7 +62,9 @@ func (c *routeConverter) enforceMinVersion(field string, own *v1alpha1.TLSPolicy
 	return &v1alpha1.TLSPolicy{MinVersion: c.classTLS.MinVersion}
 }
 
-// tlsPolicy takes each field from the last layer that sets it. Layers can be nil.
+// tlsPolicy returns the TLS versions, cipher suites and curves to offer to clients, or an error if no
+// handshake could succeed with them. The layers, such as the class's and the Route's policy, can be nil. Each
+// field comes from the last layer that sets it.
 func tlsPolicy(layers ...*v1alpha1.TLSPolicy) (lb.TLSPolicy, error) {
 	in := mergeTLSPolicies(layers)
 	minVersion, minErr := tlsVersion(in.MinVersion)

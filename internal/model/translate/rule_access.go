@@ -112,6 +112,8 @@ func lowerCaseNames(names []string) (out []string) {
 	return out
 }
 
+// convertClientLimits converts the request rate and the number of concurrent requests that the rule allows
+// each client address. An error makes the rule refuse its requests.
 func (c *ruleConverter) convertClientLimits() error {
 	in := c.in.ClientLimits
 	if in == nil {

@@ -55,6 +55,8 @@ func hasOneMethod(in *v1alpha1.Affinity) bool {
 	return methods == 1
 }
 
+// convertAffinityHeader sets up session affinity by a header that records the client's target, as a cookie
+// would. It is not a header to hash, which is what HashKey is for.
 func (c *ruleConverter) convertAffinityHeader(name string) error {
 	if err := checkHeader(name, ""); err != nil {
 		return err
@@ -66,6 +68,8 @@ func (c *ruleConverter) convertAffinityHeader(name string) error {
 	return nil
 }
 
+// convertAffinityCookie sets up session affinity by a cookie that records the client's target. It rejects
+// characters that would break the Set-Cookie header, or add attributes to it.
 func (c *ruleConverter) convertAffinityCookie(in *v1alpha1.AffinityCookie) error {
 	text := in.Name + in.Path + in.Domain + in.SameSite
 	if !isPrintable(text) || strings.ContainsAny(text, `; "`) {

@@ -10,6 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// convertCORS validates and converts the rule's CORS policy, which tells browsers which other origins may
+// call it. An error makes the rule refuse its requests.
 func (c *ruleConverter) convertCORS() error {
 	in := c.in.CORS
 	if in == nil {

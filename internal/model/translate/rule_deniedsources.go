@@ -6,6 +6,8 @@ import (
 	"slices"
 )
 
+// convertDeniedSourceRanges converts the rule's deny list of client addresses. An invalid entry is an error,
+// which makes the rule refuse all requests, because skipping it would admit clients that should be denied.
 func (c *ruleConverter) convertDeniedSourceRanges() error {
 	for _, text := range c.in.DeniedSourceRanges {
 		prefix, err := netip.ParsePrefix(text)

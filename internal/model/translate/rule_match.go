@@ -49,6 +49,9 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 	return m
 }
 
+// checkMatch returns an error if the path, headers or query parameters of a rule's match are not safe to pass
+// to a data plane. Such a rule cannot be evaluated, and must be replaced as convertRule describes. Regular
+// expressions are parsed separately, by checkExpressions.
 func checkMatch(m *lb.Match) error {
 	for _, h := range m.Headers {
 		if err := checkHeader(h.Name, h.Value); err != nil {
@@ -90,6 +93,8 @@ func checkPath(path string) error {
 	return nil
 }
 
+// checkRegex returns an error for the user if a tenant's regular expression is not valid RE2, or exceeds the
+// limits that expressions enforces.
 func checkRegex(text string, expressions *regex.Set) error {
 	err := expressions.Check(text)
 	switch {

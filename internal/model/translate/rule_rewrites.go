@@ -17,6 +17,9 @@ var (
 	portSuffix     = regexp.MustCompile(`:\d{1,5}$`)
 )
 
+// convertRewrites validates and converts the new path and hostname of a rule. They apply to the request that
+// is forwarded, or to the location if the rule redirects. Only a forwarded request's hostname can have a
+// port.
 func (c *ruleConverter) convertRewrites() error {
 	in := c.in
 	if in.RewritePrefix != "" && (in.RewritePath != "" || c.out.PathType != lb.PathPrefix) {

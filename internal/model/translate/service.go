@@ -35,6 +35,9 @@ func serviceBackend() Backend {
 	}
 }
 
+// validateServiceClass checks a LoadBalancerClass whose backend creates a Service in the hub for each
+// LoadBalancer, instead of using Fairlead's proxies. It rejects settings that make an invalid Service, and
+// warns about those that have no effect.
 func (f *validator) validateServiceClass(class *v1alpha1.LoadBalancerClass) {
 	s := class.Spec.Service
 	if s.Type == typeClusterIP && s.LoadBalancerClass != "" {
@@ -54,7 +57,9 @@ func (f *validator) validateServiceClass(class *v1alpha1.LoadBalancerClass) {
 	}
 }
 
-// validateForService reports the fields that a Service in the hub cannot implement.
+// validateForService reports the fields that a Service in the hub cannot implement. It applies to classes
+// whose backend creates such a Service instead of using Fairlead's proxies. A field that is unsafe to ignore
+// rejects the LoadBalancer, and the others only degrade it.
 func (f *validator) validateForService(l *clusterv1.LoadBalancer, of *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s, class := &l.Spec, of.Spec.Service
 	if s.ProxyProtocol != "" {

@@ -70,7 +70,9 @@ func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, 
 	}
 }
 
-// rebuild applies d to the namespace's desired configuration, copying only the parts that change.
+// rebuild applies d to n.base, the tenant's desired Snapshot, after its changed objects have been translated.
+// It copies only the parts that change, and keeps the pointer if none does, so that comparing two
+// configurations stays cheap.
 func (n *namespace) rebuild(d delta) {
 	old := n.base
 	if old == nil {

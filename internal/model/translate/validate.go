@@ -45,7 +45,9 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	return f.sorted()
 }
 
-// validateClassRef checks that the class exists, is valid, and may be used by the Tenant.
+// validateClassRef rejects a LoadBalancer or Route unless its class exists, is valid, and may be used by the
+// Tenant. It also rejects those of a suspended Tenant. A LoadBalancer with spec.infrastructureRef needs no
+// class, so that reference is checked instead.
 func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	name := l.Spec.ClassName
 	if name == "" && class != nil {
@@ -136,7 +138,9 @@ func (f *validator) validateEndpoint(l *clusterv1.LoadBalancer, class *v1alpha1.
 	}
 }
 
-// validateTargetKind checks the target kind and reports fields that do not apply to it.
+// validateTargetKind checks spec.targetKind, which says whether a LoadBalancer's targets come from
+// TargetGroups, Cluster API Machines or Nodes, and reports fields that do not apply to that kind. These
+// problems only degrade the LoadBalancer.
 func (f *validator) validateTargetKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	resolved, why := ResolvedKind(l, class, tenant)
 	switch kind := targetKind(l); {

@@ -237,7 +237,9 @@ type sessionReport struct {
 	problem Problem
 }
 
-// describe reports the sessions with the routers of spec, from which the plan was made.
+// describe returns the state of the BGP sessions for the Proxy's status, with advice for the first one that is
+// down. It also notes which IP families have a session, to diagnose addresses that cannot be advertised. spec
+// must be the settings from which b.plan was made.
 func (b *bgpSessions) describe(spec *v1alpha1.BGP) sessionReport {
 	if b.speaker == nil {
 		return sessionReport{}

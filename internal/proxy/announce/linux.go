@@ -78,7 +78,8 @@ func stableAddress(a rtnetlink.Addr) (address netip.Prefix, ok bool) {
 	return address, hasNeighbors && stable
 }
 
-// WatchLinks sets changed whenever an interface other than lo or one of its addresses changes.
+// WatchLinks sets changed whenever an interface other than lo or one of its addresses changes. The Coordinator
+// then lists the subnets on which it can announce addresses again.
 func (linuxHost) WatchLinks(changed *atomic.Bool) (stop func(), err error) {
 	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: groups})
@@ -166,6 +167,8 @@ func (linuxHost) NewRing(l link) ring { return relay.New(l.prefix(), l.index, l.
 
 func (linuxHost) DeleteRelayTablesExcept(keep ...netip.Prefix) error { return relay.Prune(keep...) }
 
+// OpenSocket opens the UDP socket for the heartbeats between the proxies of a pool. It calls receive for each
+// packet from another goroutine. The buffer is reused, so receive must not keep the packet.
 func (linuxHost) OpenSocket(port int, receive func(packet []byte)) (socket, error) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: port})
 	if err != nil {

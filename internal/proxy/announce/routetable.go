@@ -196,6 +196,8 @@ func (t *routeTable) remove(r *route) {
 	delete(t.all, r.Route)
 }
 
+// announce starts attracting the traffic for r's address to this host, by ARP, NDP or BGP. After a failure, r
+// stays unannounced, and the Coordinator finds the error in t.announceErr, reports it and retries.
 func (t *routeTable) announce(r *route, protocol Protocol) {
 	if err := protocol.Announce(r.Address); err != nil {
 		t.announceErr = err

@@ -58,7 +58,8 @@ func (s *subnet) restrictARP(h host) {
 	s.arpRestricted = s.restrictErr == nil
 }
 
-// configurePeers tells the subnet's group which proxies of the pool are on that subnet.
+// configurePeers tells the subnet's membership group which proxies of the pool are on that subnet, so that it
+// exchanges heartbeats with them. It also records their MAC addresses for the relay and for path tests.
 func (s *subnet) configurePeers(ownName string, config *Config) {
 	var peers []membership.Peer
 	incomplete := false

@@ -200,6 +200,8 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 	return true
 }
 
+// currentPairs returns the certificates and password files that the proxy now uses, in the form of the cache
+// file. They are saved for a restart without the hub, and kept for namespaces that have not been listed yet.
 func (s *Source) currentPairs() []pair {
 	var pairs []pair
 	for id, c := range s.current {

@@ -184,7 +184,8 @@ const (
 	Synced
 )
 
-// rewrite atomically replaces the file with a full snapshot and syncs it.
+// rewrite atomically replaces the checkpoint file with a full snapshot and syncs it. Write normally appends,
+// and calls rewrite for its first batch, after an error, and to compact a file that has grown too much.
 func (f *Writer) rewrite(versions watch.Versions) (err error) {
 	defer func() {
 		if err != nil {

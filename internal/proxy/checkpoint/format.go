@@ -122,7 +122,8 @@ func parse(b []byte) (*Checkpoint, error) {
 	return g, nil
 }
 
-// replay applies one record to g. It ignores a record of an unknown kind.
+// replay applies one record of the checkpoint file to g while the file is loaded. A record is a saved object,
+// a deletion, or the commit that ends a batch with its resource versions. Unknown kinds are ignored.
 func (g *Checkpoint) replay(r record) error {
 	switch resource, known := watch.ParseResource(r.Kind); {
 	case r.Kind == commitKind:

@@ -43,6 +43,8 @@ func Lock(ctx context.Context, dir, proxy string, timeout time.Duration) (*os.Fi
 	return f, nil
 }
 
+// waitForLock takes the file lock that lets only one process act as a proxy and write its saved state. It
+// returns ErrLocked if another process still holds the lock after timeout.
 func waitForLock(ctx context.Context, f *os.File, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
 	for {

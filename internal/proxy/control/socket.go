@@ -119,6 +119,9 @@ func Listen(dir, proxy string) (*Listener, error) {
 	return l, nil
 }
 
+// bind creates the Unix socket on which a running proxy receives decommission requests, with access only for
+// its user. It removes any socket that an earlier process left, so the caller must hold the lock file; see
+// Lock.
 func (l *Listener) bind(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -137,7 +140,8 @@ func (l *Listener) bind(path string) error {
 	return nil
 }
 
-// accept passes connections to l.conns until the Listener is closed. It drops the connections of other users.
+// accept passes the connections on the control socket, which carry decommission requests, to l.conns until the
+// Listener is closed. It drops those of users other than root and the proxy's own.
 func (l *Listener) accept() {
 	for {
 		socket, err := l.socket.AcceptUnix()
@@ -192,7 +196,8 @@ func withSocketPath(dir, proxy string, use func(path string) error) error {
 	return use(socketPath(fmt.Sprintf("/proc/self/fd/%d", d.Fd()), proxy))
 }
 
-// checkPeerUser returns an error unless the process at the other end runs as root or as the current user.
+// checkPeerUser returns an error unless the process at the other end of the control socket runs as root or as
+// the current user. A request on that socket can decommission the proxy.
 func checkPeerUser(socket *net.UnixConn) error {
 	raw, err := socket.SyscallConn()
 	if err != nil {

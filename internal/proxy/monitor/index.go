@@ -202,7 +202,9 @@ func (x *index) withCounts(health lb.Health, previous map[checkedGroup]targetCou
 	return &counted
 }
 
-// setIndexes adds, updates and removes tenants to match the indexes.
+// setIndexes makes the Monitor follow a new configuration, given an index of each tenant's ports and backends.
+// A tenant whose index has changed keeps its running tests, but its findings must be computed again. m.users
+// maps each load balancer address to the tenants that have backends on it.
 func (m *Monitor) setIndexes(indexes map[lb.TenantID]*index) {
 	for id, t := range m.tenants {
 		if indexes[id] == nil {

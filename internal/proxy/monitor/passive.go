@@ -167,6 +167,9 @@ type counters struct {
 	dials      []counter[dataplane.PoolRef]
 }
 
+// newCounters returns a counter for each kind of connection statistics that the data planes offer: clients'
+// handshakes by port, and connections to targets by pool. The Monitor reads them to notice failures in real
+// traffic. They are not Prometheus metrics.
 func newCounters(dataplanes ...Evidence) (c counters) {
 	for _, d := range dataplanes {
 		if d.Handshakes != nil {

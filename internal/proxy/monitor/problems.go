@@ -425,6 +425,9 @@ func (r *refusals) update(usage map[lb.TenantID]dataplane.Usage, now time.Time) 
 	r.usage, r.limited = usage, limited
 }
 
+// readRefusals notes the tenants for which a data plane has recently refused connections at the tenant's
+// connection limit. Their load balancers then report the limit, and the refusals are not taken for a fault of
+// this proxy. It reads the data planes without holding m.mu.
 func (m *Monitor) readRefusals() {
 	m.refusalsMu.Lock()
 	defer m.refusalsMu.Unlock()

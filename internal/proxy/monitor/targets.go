@@ -468,6 +468,8 @@ func (m *Monitor) startSurveys(pools []*poolState) (finished []<-chan struct{}) 
 	return finished
 }
 
+// waitForAll waits until all channels are closed, but at most for timeout in total. It keeps slow test
+// connections to targets from delaying a round of Diagnose; their results count in the next round.
 func waitForAll(channels []<-chan struct{}, timeout time.Duration) {
 	expired := time.After(timeout)
 	for _, c := range channels {

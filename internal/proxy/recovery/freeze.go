@@ -88,7 +88,10 @@ func (p *Store) Epoch() int64 { return p.epoch }
 // hub restore or replacement, or 0.
 func (p *Store) ResyncedEpoch() int64 { return p.resyncedEpoch }
 
-// Apply processes watch events and returns the changes that the proxy should now serve.
+// Apply processes watch events and returns the changes that the proxy should now serve. Normally, they pass
+// straight through. At startup, Apply holds them back until all kinds are listed. After a hub restore or
+// replacement, which starts a new d.Generation, it releases them only as the proxy resyncs, so that lost
+// objects are not taken for deleted ones.
 func (p *Store) Apply(d watch.Update) []watch.Change {
 	var out []watch.Change
 	if d.Generation != p.generation || p.phase == Idle {

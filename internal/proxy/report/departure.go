@@ -86,7 +86,9 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 	}
 }
 
-// TryPublish is like Publish, but does not retry.
+// TryPublish makes one attempt to tell the hub that this proxy is decommissioned: it sets the Proxy's phase,
+// clears its acknowledgements, and deletes its ProxyReports. A permanent error for a report is only logged.
+// Publish is the variant that retries.
 func (w Departure) TryPublish(ctx context.Context) error {
 	px, err := w.getProxy(ctx)
 	if err != nil || px == nil {

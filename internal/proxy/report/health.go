@@ -65,6 +65,8 @@ func changedChecks(old, next lb.Health) map[lb.Check]struct{} {
 // Their text can change even if no target's health does.
 func (h *tenantHealth) hasMessages() bool { return len(h.entries)+len(h.snapshot.Unresolved) > 0 }
 
+// usesAny reports whether the tenant uses one of the health checks. The caller passes the checks whose results
+// have changed, to learn whether it must compute the tenant's report entries again.
 func (h *tenantHealth) usesAny(checks map[lb.Check]struct{}) bool {
 	few, many := h.uses, checks
 	if len(checks) < len(h.uses) {
@@ -95,7 +97,9 @@ type closedPort struct {
 	entry  v1alpha1.ReportedTarget
 }
 
-// evaluateTenant computes one tenant's health entries. previous is the last result, or nil.
+// evaluateTenant lists the targets that a tenant's ProxyReport must name: those that are unhealthy, unresolved
+// or forbidden, or that have had no check result for UncheckedGracePeriod. previous is the last result, or
+// nil, and tells since when each target has been waiting for its first check.
 func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks, statuses lb.Health, now time.Time, previous *tenantHealth) *tenantHealth {
 	h := &tenantHealth{snapshot: t, checks: checks, uses: map[lb.Check]struct{}{}, unchecked: map[lb.Probe]time.Time{}}
 	var out []v1alpha1.ReportedTarget

@@ -83,7 +83,8 @@ func (l *Lease) due() time.Time {
 	return l.next
 }
 
-// Step makes one attempt to renew the Lease if one is due.
+// Step makes one attempt to renew the proxy's Lease in the hub, if one is due, and schedules the next. The
+// manager counts a proxy as live only while it renews its Lease.
 func (l *Lease) Step(ctx context.Context) {
 	if !wake.Due(l.due()) {
 		return

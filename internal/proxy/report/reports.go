@@ -81,6 +81,8 @@ type report struct {
 	modifiedExternally bool
 }
 
+// contentOf returns the exceptions in a ProxyReport that was read from the hub, so that the Reporter can
+// compare them with what it wants to report, and write only the reports that differ.
 func contentOf(o *v1alpha1.ProxyReport) content {
 	return content{
 		Rejected:              o.Rejected,
@@ -175,6 +177,8 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun tim
 	return nextRun, err
 }
 
+// addUnreachableConnectors adds the tunnel connectors that do not answer this proxy to the desired
+// ProxyReports, by namespace. The manager computes each Tenant's tunnel condition from them.
 func (r *Reporter) addUnreachableConnectors(want map[string]*content) {
 	if r.o.Tunnels == nil {
 		return

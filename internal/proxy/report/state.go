@@ -184,7 +184,9 @@ func (w *Index) groupChecks() groupChecks {
 	return next
 }
 
-// Apply updates the index after a hub object is created, updated or deleted.
+// Apply updates the index after a hub object is created, updated or deleted. The index keeps what the proxy's
+// reports need, so that they do not scan all objects: health checks, TargetGroups with draining targets,
+// Addresses that the pool is releasing, and allocations of the host's own addresses.
 func (w *Index) Apply(c watch.Change) {
 	switch c.Resource {
 	case watch.TargetGroups:

@@ -106,6 +106,8 @@ func (s *status) recordWrite(now time.Time, interval time.Duration) {
 	s.written = now
 }
 
+// newProxy returns the Proxy object with which this process registers itself if the hub has none with its
+// name.
 func (o *Options) newProxy() *v1alpha1.Proxy {
 	px := &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: o.Name},
@@ -117,7 +119,9 @@ func (o *Options) newProxy() *v1alpha1.Proxy {
 	return px
 }
 
-// register creates the Proxy if needed and writes this process's instance ID to its status.
+// register creates or updates this proxy's Proxy object, and resets its status to Starting with this process's
+// instance ID. That clears the earlier acknowledgements. It returns errUnverified if the hub may have been
+// restored or replaced since the last check.
 func (r *Reporter) register(ctx context.Context) error {
 	uid, err := r.o.Hub.UID(ctx)
 	if err != nil {

@@ -102,7 +102,8 @@ func (f *logForwarder) add(reader *logReader, batch telemetry.LogBatch) {
 	wake.Signal(f.pending)
 }
 
-// run sends the buffered entries until ctx is done or the stream fails.
+// run sends the buffered HTTP access log entries to the manager, for the users who follow a route's live logs.
+// It sends at most one batch per subscription in each logInterval, until ctx is done or the stream fails.
 func (f *logForwarder) run(ctx context.Context, conn sender) {
 	for backoff.Sleep(ctx, logInterval) {
 		select {

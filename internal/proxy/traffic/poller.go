@@ -56,7 +56,8 @@ func (p *poller) run(ctx context.Context, conn sender, stopping <-chan struct{})
 	}
 }
 
-// poll sends one report, and returns how long reading the counters took.
+// poll reads one data plane's traffic counters and reports the changed ones to the manager. It returns how
+// long the read took, which determines the pause before the next one. Only a failure to send is an error.
 func (p *poller) poll(ctx context.Context, conn sender) (time.Duration, error) {
 	readCtx, cancel := context.WithTimeout(ctx, stream.MaxReportInterval)
 	defer cancel()

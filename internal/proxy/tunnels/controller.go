@@ -150,7 +150,8 @@ func New(o Options) *Controller {
 	return c
 }
 
-// Start implements proxy.Tunnels.
+// Start implements proxy.Tunnels. It loads the WireGuard keys of the previous process, and runs the proxy's
+// end of the tunnels in the background. It calls report whenever there is something new to tell the hub.
 func (c *Controller) Start(report func()) (stop func()) {
 	err := c.keys.load()
 	if err != nil {
@@ -246,7 +247,8 @@ func (c *Controller) run(ctx context.Context, report func()) {
 	}
 }
 
-// step configures the server and reads its state. It returns true if there is something to report.
+// step applies the latest desired tunnels to the proxy's WireGuard server, and reads which tenants' connectors
+// answer. It returns true if the Proxy's status or its ProxyReports may need an update.
 func (c *Controller) step() bool {
 	c.serverMu.Lock()
 	defer c.serverMu.Unlock()

@@ -89,7 +89,8 @@ func (s *keyStore) isExpired() bool {
 	return s.lifetime > 0 && time.Since(s.private.Since) >= s.lifetime
 }
 
-// switchTo makes current the key in use, and generates the next one. If it cannot save them, nothing changes.
+// switchTo makes current the proxy's WireGuard key, and generates the next one, which the hub shows in advance
+// so that connectors know it before the next rotation. If it cannot save the keys, nothing changes.
 func (s *keyStore) switchTo(current tunnel.Key) error {
 	next, err := wgtypes.GeneratePrivateKey()
 	if err != nil {

@@ -120,7 +120,9 @@ func (m *CertificateMirror) follow(ctx context.Context, in *Inbox, watch func(co
 	}
 }
 
-// setScope starts and stops watches to match a scope.
+// setScope starts and stops the watches for certificates to match s, which lists the namespaces that the
+// proxy's pool needs. Each namespace has its own watches, because the proxy may not read the keys in the
+// others.
 func (m *CertificateMirror) setScope(s *scope, start func(keySource) *runningMirror) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -213,6 +213,9 @@ func trimRoute(o Object) {
 	r.Status = v1alpha1.RouteStatus{AdmittedGeneration: r.Status.AdmittedGeneration}
 }
 
+// trimTenant drops the status fields of a watched Tenant that the proxy does not use, so that they are not
+// stored and their changes do not affect the configuration. A status field that the proxy needs must be listed
+// here.
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)
 	t.Status = v1alpha1.TenantStatus{

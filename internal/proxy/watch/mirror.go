@@ -44,6 +44,8 @@ func (c *Client) MirrorSecret(name string, changed chan struct{}) *Mirror {
 	return m
 }
 
+// newSecretMirror returns a Mirror, which is a local copy kept current by a watch, of the one Secret with the
+// given name. The caller sets its namespace and starts the watch.
 func newSecretMirror(name string, changed chan struct{}) *Mirror {
 	return &Mirror{
 		groupVersion: corev1.SchemeGroupVersion,

@@ -60,7 +60,8 @@ func (s poolSource) Watch(ctx context.Context, in *Inbox, self *Self) {
 	}
 }
 
-// watchGeneration runs all watches until ctx is done, or the hub is restored or replaced.
+// watchGeneration runs all of the proxy's watches for one generation of the hub, which lasts until the hub is
+// restored or replaced. It returns then, or when ctx is done, so that the caller can list everything again.
 func (c *Client) watchGeneration(ctx context.Context, in *Inbox, self *Self) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -183,6 +184,9 @@ func (l *listWatch) request(o metav1.ListOptions) *rest.Request {
 	return l.client.Get().NamespaceIfScoped(l.namespace, l.namespace != "").Resource(l.resource).VersionedParams(&o, l.parameters).MaxRetries(0)
 }
 
+// ListWithContext lists the objects for a reflector, in one page. It replaces resource version "0", which
+// allows stale data, with a request for the latest state, so that the proxy does not apply an outdated
+// configuration.
 func (l *listWatch) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 	if o.ResourceVersion == "0" {
 		o.ResourceVersion, o.ResourceVersionMatch = "", ""

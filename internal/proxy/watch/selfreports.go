@@ -107,6 +107,9 @@ func (s reportStore) with(o any, do func(*v1alpha1.ProxyReport)) error {
 	return nil
 }
 
+// Replace passes a reflector's full list of this proxy's own ProxyReports on to the reporter, which can then
+// notice reports that were changed or deleted in the hub. A list from before a hub restore or replacement is
+// ignored.
 func (s reportStore) Replace(list []any, version string) error {
 	all := make([]*v1alpha1.ProxyReport, 0, len(list))
 	for _, o := range list {

@@ -59,6 +59,8 @@ func (w *shardWatch) excluding(values sets.Set[string]) *listWatch {
 	return w.all.withFields(fields.AndSelectors(terms...))
 }
 
+// list lists the objects of one kind in the proxy's shard. It waits until the shard is known, and excludes the
+// other pools' objects with a field selector.
 func (w *shardWatch) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 	excluded, err := w.nextExcluded(ctx)
 	if err != nil {

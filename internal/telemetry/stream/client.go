@@ -38,7 +38,9 @@ type Client struct {
 	proxied, direct *http.Client
 }
 
-// NewClient returns a Client for the Endpoint in the cluster of cfg. It makes no requests.
+// NewClient returns a Client for the streams of traffic counters and access logs that a manager or agent
+// serves in the cluster of cfg. The Client can connect through the API server's Service proxy, or directly and
+// without cfg's credentials. NewClient makes no requests.
 func NewClient(cfg *rest.Config, endpoint Endpoint) (*Client, error) {
 	core, err := corev1client.NewForConfig(apiretry.WithRetryAfter(cfg))
 	if err != nil {

@@ -58,6 +58,8 @@ func decodeFromProxy(data []byte) (Message, error) {
 // boundedList checks the length of a list of objects without storing them.
 type boundedList struct{}
 
+// UnmarshalJSON refuses a list with more than MaxSamples elements, and stores nothing. It runs before a
+// proxy's message is decoded, so that a compromised proxy cannot exhaust the manager's memory.
 func (*boundedList) UnmarshalJSON(data []byte) error {
 	var elements []struct{}
 	if err := json.Unmarshal(data, &elements); err != nil {

@@ -81,6 +81,8 @@ func (a access) audienceWith(nonce string) string { return a.audience + "/" + no
 
 func audienceOf(parts ...string) string { return audiencePrefix + strings.Join(parts, "/") }
 
+// validate checks a request for a stream of traffic data. Its names become parts of the token audience that
+// authorizes the stream, separated by slashes, so they must be valid Kubernetes names.
 func (r Request) validate() error {
 	s := r.Selector
 	for _, name := range []string{r.Proxy, s.Tenant, s.Namespace, s.Name} {

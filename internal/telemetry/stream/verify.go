@@ -39,7 +39,9 @@ func newVerifier(cfg *rest.Config, endpoint Endpoint) (*verifier, error) {
 	return &verifier{endpoint: endpoint, core: core, reviews: authentication.TokenReviews()}, nil
 }
 
-// verify returns an error unless the admission policy has allowed a token for the audience.
+// verify authorizes a stream of traffic data, whose audience names the data. An admission policy lets a client
+// create a token for that audience only if it may read the data. So verify checks only that the token is valid
+// for the audience, and that the API server enforces the policy.
 func (v *verifier) verify(ctx context.Context, token, audience string) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

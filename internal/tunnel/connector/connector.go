@@ -94,7 +94,9 @@ type Connector struct {
 	wasCutOff bool
 }
 
-// New returns a Connector. The caller must call Run.
+// New returns a Connector, the tenant's end of the tunnels. It runs WireGuard and a TCP/IP stack in userspace,
+// and forwards the proxies' connections to the targets. New already opens the socket, so the caller must call
+// Run.
 func New(options Options) (*Connector, error) {
 	c := &Connector{
 		logger:      cmp.Or(options.Logger, slog.Default()),
@@ -126,7 +128,8 @@ func New(options Options) (*Connector, error) {
 	return c, nil
 }
 
-// Configure applies a configuration. Call SetTargets first, because proxies use a connector once it answers.
+// Configure sets the connector's WireGuard key, its block and lane of aliases, and the proxies to which it
+// opens tunnels. Call SetTargets first, because proxies use a connector once it answers.
 func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
 	if !config.Block.Addr().Is4() || config.Block != tunneladdr.BlockOf(config.Block.Addr()) {
 		return fmt.Errorf("%s is not a block of aliases", config.Block)
@@ -167,7 +170,8 @@ func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
 // SetTargets replaces the targets. The caller must not modify them afterward.
 func (c *Connector) SetTargets(targets tunnel.Targets) { c.targets.set(targets) }
 
-// Run serves until ctx ends, and then resets the remaining connections.
+// Run keeps the tunnels to the proxies working, expires idle UDP flows, and limits the memory of TCP sockets.
+// When ctx ends, it resets the remaining connections.
 func (c *Connector) Run(ctx context.Context) error {
 	defer c.stop()
 	ticker := time.NewTicker(tickInterval)

@@ -115,6 +115,8 @@ type link struct {
 	segments segmenter
 }
 
+// newLink returns the in-memory network device between wireguard-go and the connector's userspace TCP/IP
+// stack. The proxies' pings bypass the stack and go to onPing, so that load does not cause a failover.
 func newLink(onPing pingHandler) *link {
 	e := &linkEndpoint{Endpoint: channel.New(0, tunnel.MTU, ""), queue: make(chan *stack.PacketBuffer, maxQueuedPackets)}
 	e.SupportedGSOKind = stack.HostGSOSupported

@@ -168,7 +168,9 @@ func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig
 	return peers
 }
 
-// maintain follows the proxies' keys, and repairs the tunnels whose pings have stopped.
+// maintain follows the proxies' key rotations, and repairs the tunnels on which a proxy's pings have stopped,
+// for example after a NAT mapping changed or the proxy restarted. It carries out what c.plan decides. A
+// greeting is an unsolicited ping reply, which shows the proxy the connector's current address.
 func (c *Connector) maintain(ctx context.Context) error {
 	c.deviceMu.Lock()
 	defer c.deviceMu.Unlock()

@@ -110,6 +110,9 @@ type tcpForwarder struct {
 	handshakes list.List
 }
 
+// newTCPForwarder registers the handler for the TCP connections that proxies open through the tunnel. It ends
+// each one in the userspace stack s, and connects to the target behind the alias. limit caps the established
+// connections.
 func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortages *shortages, limit int) *tcpForwarder {
 	f := &tcpForwarder{
 		stack:          s,

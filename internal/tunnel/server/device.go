@@ -64,6 +64,8 @@ func openKernel(name string) (device, []wgtypes.Peer, error) {
 	return d, existing.Peers, nil
 }
 
+// Configure applies config to the kernel's WireGuard interface. It sends the peers in batches, which takes
+// fewer netlink messages than passing a long list to wgctrl.
 func (d kernelDevice) Configure(config wgtypes.Config) error {
 	if len(config.Peers) == 0 {
 		return d.client.ConfigureDevice(d.name, config)
@@ -81,7 +83,8 @@ func (d kernelDevice) Configure(config wgtypes.Config) error {
 
 func (d kernelDevice) Close() { _ = d.client.Close() }
 
-// openUserspace runs wireguard-go on a persistent TUN interface, which keeps its routes during a restart.
+// openUserspace opens the proxy's end of the tunnels with wireguard-go instead of the kernel's WireGuard. Its
+// TUN interface is persistent, and so keeps its routes during a restart.
 func openUserspace(name string, logger *slog.Logger) (device, error) {
 	if err := deleteLink(name, "wireguard"); err != nil {
 		return nil, err

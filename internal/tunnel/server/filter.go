@@ -54,7 +54,9 @@ func filterProgram(address netip.Addr) []bpf.Instruction {
 	return append(program, bpf.RetConstant{Val: nextFilter})
 }
 
-// attachFilter adds or replaces the filter of an interface. A classic program needs only CAP_NET_ADMIN.
+// attachFilter adds or replaces a tc filter on the WireGuard interface that drops every incoming packet unless
+// it is for the proxy's tunnel address. Tenants thus cannot send to other addresses through the tunnel. The
+// filter is classic BPF, which needs only CAP_NET_ADMIN.
 func attachFilter(link netlink.Link, address netip.Addr) error {
 	const priority, handle = 1, 1
 	const advice = "the kernel needs the modules sch_ingress and cls_bpf"

@@ -35,6 +35,8 @@ type family struct {
 	sameBlock *nft.Set
 }
 
+// newFamily returns the sets and constants that the tunnel's nftables table needs for one IP family. form
+// converts an alias to that family, and portUnreachable is the type and code of that ICMP error.
 func newFamily(ip nft.IP, form func(netip.Addr) netip.Addr, portUnreachable ...byte) family {
 	return family{
 		IP:              ip,
@@ -215,7 +217,8 @@ func (r *rules) readLanes() (map[netip.Prefix]int, error) {
 	return lanes, nil
 }
 
-// replace writes the whole table atomically.
+// replace writes the tunnel's whole nftables table atomically, when it is missing, modified or outdated. lanes
+// maps each tenant's block of aliases to the lane, and so the connector, that gets its new connections.
 func (r *rules) replace(config tunnel.ServerConfig, lanes map[netip.Prefix]int) error {
 	rates := nft.IPv4().AddressSet("ping_rates")
 	rates.Timeout = time.Minute

@@ -104,7 +104,9 @@ func (s *Server) unlock() {
 	}
 }
 
-// Configure applies a configuration, and writes only what has changed. If the host fails, Run retries.
+// Configure sets up the proxy's end of the tunnels: its WireGuard key, its address, and the tenants'
+// connectors. It writes only what has changed. If the host refuses a change, Configure returns the error and
+// Run retries.
 func (s *Server) Configure(config tunnel.ServerConfig) error {
 	config.AliasRange = config.AliasRange.Masked()
 	if !config.Address.Is4() || !config.AliasRange.Contains(config.Address) || tunneladdr.LaneOf(config.Address) != 0 {
@@ -151,7 +153,9 @@ func (s *Server) setErr(err error) {
 	s.err = err
 }
 
-// setUp brings the host from any state to the configured one, without disturbing what is correct.
+// setUp creates or repairs what the tunnels need on the host: the nftables table, the WireGuard interface with
+// its routes, and the socket for pings. It does not disturb what is correct. When it opens the device, it
+// reads the lanes from the existing table, so that a restart does not move tenants to another connector.
 func (s *Server) setUp() error {
 	link, err := findLink(s.options.Name)
 	if err != nil {
@@ -373,7 +377,8 @@ func (s *Server) repair(count int) {
 	}
 }
 
-// tick runs one round of monitoring: it fails tenants over where necessary, and sends the pings that are due.
+// tick runs one round of monitoring the tunnels. It moves a tenant's new connections to its other connector if
+// the selected one has failed or is draining, and sends the pings that are due.
 func (s *Server) tick() {
 	if s.socket == nil {
 		return

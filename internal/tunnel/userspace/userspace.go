@@ -47,7 +47,8 @@ func New(inner tun.Device, logger *slog.Logger) *Device {
 	return &Device{Device: device.NewDevice(paced, b, log), Handshakes: b.handshakes}
 }
 
-// Configure applies the private key, the port, and the peers' removal, endpoints and allowed IPs.
+// Configure converts config to wireguard-go's text protocol and applies it. It supports only the private key,
+// the port, and the peers' removal, endpoints and allowed IPs, and ignores all other fields.
 func (d *Device) Configure(config wgtypes.Config) error {
 	var b strings.Builder
 	if config.PrivateKey != nil {

@@ -33,7 +33,9 @@ func (c Component) allowedSkew() (older, newer uint) {
 	}
 }
 
-// CheckSkew returns an error if a hub does not support a version of c. It returns nil unless both versions are releases.
+// CheckSkew returns an error if the version of a proxy, agent or kubectl plugin is too old or too new for the
+// hub. The CLI uses it to refuse a join and to warn about versions. It returns nil unless both versions are
+// releases.
 func CheckSkew(c Component, version, hubVersion string) error {
 	own, hub := parseRelease(version), parseRelease(hubVersion)
 	if own == nil || hub == nil {

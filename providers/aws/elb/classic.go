@@ -28,6 +28,8 @@ type classicService struct {
 	attributes *types.LoadBalancerAttributes
 }
 
+// validate returns a terminal error if the desired state has a setting that an AWS Classic Load Balancer
+// cannot provide, although a Network Load Balancer can.
 func (s *classicService) validate() error {
 	var feature string
 	switch w := s.r.Desired; {

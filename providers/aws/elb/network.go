@@ -193,6 +193,7 @@ func (s *networkService) mappings(subnets []string) ([]types.SubnetMapping, erro
 	return out, nil
 }
 
+// create creates an AWS Network Load Balancer without listeners or targets, and tags it with its owner.
 func (s *networkService) create(ctx context.Context, n network) error {
 	r := s.r
 	mappings, err := s.mappings(n.subnets)

@@ -193,7 +193,8 @@ type healthCheck struct {
 	additionalCodes                             []int32
 }
 
-// newHealthCheck rounds the values of c, which may be nil, to the nearest that AWS accepts.
+// newHealthCheck converts a LoadBalancer's health check for Elastic Load Balancing, and rounds its values to
+// the nearest that AWS accepts. If c is nil, the targets get a TCP check.
 func newHealthCheck(c *clusterv1.HealthCheck, targetPort int32) healthCheck {
 	if c == nil {
 		c = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}

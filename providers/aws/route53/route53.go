@@ -111,7 +111,9 @@ func (p *Publisher) track(name string, change *types.ChangeInfo) error {
 	return fmt.Errorf("%w in Route 53, which usually takes less than a minute", dns.ErrPending)
 }
 
-// read returns the record of a name, and the record sets that it consists of.
+// read returns what Route 53 has for a DNS name: its address records, and its owner from the TXT record with
+// which Fairlead marks its names. It also returns the record sets, which Set must repeat exactly to delete
+// them.
 func (p *Publisher) read(ctx context.Context, name string) (dns.Record, []types.ResourceRecordSet, error) {
 	addresses, err := p.list(ctx, name, dns.AddressTypes()...)
 	if err != nil {
@@ -160,6 +162,8 @@ func convert(s types.ResourceRecordSet) dns.RRSet {
 	return set
 }
 
+// explain rewrites a Route 53 error for a condition that users read: it adds the remedy, and drops the request
+// ID, which would change the condition at every retry.
 func explain(err error) error {
 	_, err = awserr.Explain(err, func(code string) string {
 		switch code {

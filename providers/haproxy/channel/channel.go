@@ -154,6 +154,8 @@ func (c client) SetTargets(ctx context.Context, ref provider.Ref, targets []prov
 	return explain(host.SetTargets(ctx, ref, targets))
 }
 
+// Delete asks the load balancer's HAProxy hosts to remove it. Once they report that it is gone, Delete also
+// drops the state that the controller keeps for a load balancer with several hosts.
 func (c client) Delete(ctx context.Context, ref provider.Ref) error {
 	host, err := c.hostOf(ref)
 	if err != nil {
@@ -208,6 +210,8 @@ func (c client) hostOf(ref provider.Ref) (provider.Provider, error) {
 	return group{members: members, backlog: stored.(*backlog), hostAddresses: c.hostAddresses}, nil
 }
 
+// credentialsOf returns the certificates for mutual TLS with an HAProxy host: the Secret in the object's
+// spec.credentialRef, or else the controller's own from c.dir.
 func (c client) credentialsOf(ref provider.Ref) (provider.Secret, error) {
 	if ref.Credentials.Ref != nil {
 		return ref.Credentials.Secret, nil

@@ -178,7 +178,9 @@ func targetsOf(targets []provider.Target) ([]target, error) {
 	return out, nil
 }
 
-// serverArguments returns what follows a server's name, both in the file and in "add server".
+// serverArguments returns HAProxy's settings for one target: its address, weight, PROXY protocol and health
+// check. The configuration file and the runtime command "add server" both use it, so that a target that is
+// added without a reload has the same settings after one.
 func (s *settings) serverArguments(t target, p port) string {
 	text := fmt.Sprintf("%s weight %d", net.JoinHostPort(t.Address, strconv.Itoa(int(p.Target))), t.Weight)
 	switch s.ProxyProtocol {
@@ -218,6 +220,8 @@ func (b *balancer) render() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
+// renderFrontend writes the HAProxy frontend section for one port of the load balancer. It rejects clients
+// outside the source ranges, if there are any.
 func (b *balancer) renderFrontend(out *bytes.Buffer, p port) {
 	fmt.Fprintf(out, "\nfrontend %s\n", b.frontend(p))
 	fmt.Fprintf(out, "  bind %s\n", netip.AddrPortFrom(b.Settings.Address, p.Listen))
@@ -230,6 +234,8 @@ func (b *balancer) renderFrontend(out *bytes.Buffer, p port) {
 	fmt.Fprintf(out, "  default_backend %s\n", b.backend(p))
 }
 
+// renderBackend writes the HAProxy backend section for one port of the load balancer: the balancing algorithm,
+// the health check, and a server for each target.
 func (b *balancer) renderBackend(out *bytes.Buffer, p port) {
 	fmt.Fprintf(out, "\nbackend %s\n", b.backend(p))
 	if b.Settings.ClientAffinity {

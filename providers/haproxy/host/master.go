@@ -55,7 +55,8 @@ func (r row) isFrontend() bool { return r.server == "FRONTEND" }
 // path names a server in commands.
 func (r row) path() string { return r.section + "/" + r.server }
 
-// send runs one command and returns the answer.
+// send runs one command on the CLI socket of HAProxy's master process, and returns the answer. HAProxy reports
+// a failed command in the answer's text, which the caller must check.
 func (m master) send(ctx context.Context, command string) (string, error) {
 	dialer := net.Dialer{Timeout: commandTimeout}
 	conn, err := dialer.DialContext(ctx, "unix", string(m))

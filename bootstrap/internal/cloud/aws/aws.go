@@ -256,7 +256,8 @@ func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 	return nil
 }
 
-// freeAddress returns the lowest address of a's subnet that is neither assigned nor reserved.
+// freeAddress returns the lowest address of a's subnet that is neither assigned nor reserved. Create needs it
+// for addresses other than Elastic IPs: those are CIDR reservations, whose request must name the address.
 func (c *cloud) freeAddress(ctx context.Context, a address.Address) (netip.Addr, error) {
 	subnets, err := c.api.DescribeSubnets(ctx, &ec2.DescribeSubnetsInput{SubnetIds: []string{a.Subnet}})
 	if err != nil {

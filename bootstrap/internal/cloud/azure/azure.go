@@ -51,7 +51,9 @@ type cloud struct {
 	internalID, subnetID string
 }
 
-// Connect authenticates with the cluster's credentials file or the SDK's default credential chain.
+// Connect returns the client with which fairlead-bootstrap reserves and releases Azure addresses for the load
+// balancers of a cluster's API. It authenticates with the cluster's credentials file or the SDK's default
+// credential chain.
 func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Cloud, error) {
 	secret, err := c.Credentials()
 	if err != nil {
@@ -82,7 +84,8 @@ func (o Connector) Connect(ctx context.Context, c *cluster.Cluster) (address.Clo
 	}, nil
 }
 
-// authenticate uses the service principal in secret, or else the SDK's default credential chain.
+// authenticate uses the service principal in secret, or else the SDK's default credential chain. It requests a
+// token at once, so that bad credentials fail here with advice, not in a later API call.
 func (o Connector) authenticate(
 	ctx context.Context, c *cluster.Cluster, secret map[string]string,
 ) (azcore.TokenCredential, *arm.ClientOptions, error) {
@@ -209,6 +212,8 @@ func (c *cloud) findPrivate(ctx context.Context, a *address.Address) error {
 	return nil
 }
 
+// Create reserves a static address for a load balancer of the cluster's API, and sets a.IP. The owner tag marks
+// a public address as created by fairlead-bootstrap, which releases only its own.
 func (c *cloud) Create(ctx context.Context, a *address.Address) error {
 	if a.Scope == address.Private {
 		return c.createPrivate(ctx, a)

@@ -46,7 +46,8 @@ type publisher struct {
 	observed map[string]map[string]recordSet
 }
 
-// Zone returns the publisher of a public or private DNS zone, with the same credentials as Connect.
+// Zone returns the publisher of a public or private DNS zone, with the same credentials as Connect. The command
+// "dns apply" writes the records of the cluster's API with it.
 func (o Connector) Zone(ctx context.Context, c *cluster.Cluster, zoneID string) (dns.Publisher, error) {
 	invalid := fmt.Errorf("--azure-dns-zone-id is %q: use the form "+
 		"/subscriptions/ID/resourceGroups/GROUP/providers/Microsoft.Network/{dnsZones,privateDnsZones}/NAME", zoneID)

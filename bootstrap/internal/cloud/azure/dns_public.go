@@ -13,6 +13,8 @@ type publicZone struct {
 	group, name string
 }
 
+// openPublicZone returns a client for the records of a public Azure DNS zone. It reads the zone first, because
+// publisher.Get would take a missing zone for missing records.
 func openPublicZone(ctx context.Context, id *arm.ResourceID, credential azcore.TokenCredential, options *arm.ClientOptions) (zone, error) {
 	clients, err := armdns.NewClientFactory(id.SubscriptionID, credential, options)
 	if err != nil {
@@ -24,6 +26,8 @@ func openPublicZone(ctx context.Context, id *arm.ResourceID, credential azcore.T
 	return publicZone{sets: clients.NewRecordSetsClient(), group: id.ResourceGroupName, name: id.Name}, nil
 }
 
+// get fills in the values and TTL of a record set that has a name and a type. It also keeps the ETag, with
+// which a later write detects changes by other clients.
 func (z publicZone) get(ctx context.Context, set *recordSet) error {
 	got, err := z.sets.Get(ctx, z.group, z.name, set.Name, armdns.RecordType(set.Type), nil)
 	if err != nil {
@@ -47,6 +51,8 @@ func (z publicZone) get(ctx context.Context, set *recordSet) error {
 	return nil
 }
 
+// put writes an A, AAAA or TXT record set and returns its new ETag. It fails if another client has created or
+// changed the set since get read it.
 func (z publicZone) put(ctx context.Context, set recordSet) (*string, error) {
 	p := &armdns.RecordSetProperties{TTL: new(int64(set.TTL))}
 	for _, v := range set.Values {

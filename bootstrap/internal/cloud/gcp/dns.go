@@ -27,7 +27,8 @@ type publisher struct {
 	observed map[string][]*clouddns.ResourceRecordSet
 }
 
-// Zone returns the publisher of a Cloud DNS managed zone, with the same credentials as Connect.
+// Zone returns the publisher of a Cloud DNS managed zone, with the same credentials as Connect. The command
+// "dns apply" writes the records of the cluster's API with it.
 func (o Connector) Zone(ctx context.Context, c *cluster.Cluster, project, managedZone string) (dns.Publisher, error) {
 	if project == "" {
 		return nil, errors.New("the project of the managed zone is unknown: set --gcp-dns-project")

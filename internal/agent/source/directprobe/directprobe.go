@@ -62,7 +62,9 @@ func NewSource(env *syncer.Env) *Source {
 	return &Source{env: env, lock: make(chan struct{}, 1), needed: time.Now()}
 }
 
-// Controllers implements syncer.Source.
+// Controllers returns the controller for the Service with which proxies test direct forwarding to this
+// cluster's Nodes. That Service has the Nodes as endpoints, and exists only while a LoadBalancer needs it and
+// shortly afterward.
 func (r *Source) Controllers() []syncer.Controller {
 	enqueueIf := func(ok bool) []syncer.Key {
 		if ok {
@@ -187,6 +189,8 @@ func (r *Source) sync(ctx context.Context) error {
 	return r.record("writing", "status", r.env.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager)))
 }
 
+// getOrCreate returns the Service with which proxies test direct forwarding, and creates it if necessary. It
+// asks the API server after a cache miss, because the cache may not show a recent creation yet.
 func (r *Source) getOrCreate(ctx context.Context) (*v1.Service, error) {
 	for _, from := range []client.Reader{r.env.Tenant, r.env.TenantLive} {
 		if s, err := syncer.Get[*v1.Service](ctx, from, key()); s != nil || err != nil {

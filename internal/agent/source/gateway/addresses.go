@@ -13,7 +13,9 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// setAddresses sets the addresses, pools and sharing that the Gateway requests.
+// setAddresses copies the addresses, pools and sharing that the Gateway requests to the spec of its
+// LoadBalancer. spec.addresses wins over the annotations. A returned problem rejects the Gateway, whereas
+// g.invalidAnnotations collects values that are only ignored.
 func (g *gateway) setAddresses(annotations map[string]string) *diagnostic.Problem {
 	request := lbaddress.Request{Annotations: annotations}
 	g.invalidAnnotations = request.SetPoolsAndSharing(&g.loadBalancer)

@@ -161,6 +161,9 @@ func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
 	return changes
 }
 
+// obsoleteRouteChanges returns deletions for the hub's Routes that are no longer desired; a Change without
+// Desired deletes. It looks only at the objects that this reconcile recomputed (model.affected), because
+// p.desired lacks the Routes of all others.
 func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
 	for subject := range p.model.affected {
 		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hub, subject) {

@@ -125,7 +125,9 @@ func (b *binding) findPort(ref gwv1.BackendObjectReference) (*servicePort, *diag
 	return b.findServicePort(to, ptr.Deref(ref.Port, 0))
 }
 
-// findServicePort is like findPort, for a reference that is known to be permitted.
+// findServicePort returns the Service port that a route's backend or authenticator names, and adds it to the
+// model, so that it gets targets. Unlike findPort, it does not check ReferenceGrants; the caller must have done
+// so.
 func (b *binding) findServicePort(to reference, number int32) (*servicePort, *diagnostic.Problem) {
 	s, problem := b.findService(to)
 	if problem != nil {
@@ -152,6 +154,8 @@ func (b *binding) findServicePort(to reference, number int32) (*servicePort, *di
 	return nil, problemf(reason, "Service %s has no %s port %d; add the port, or correct the reference", keyOf(s), protocol, number)
 }
 
+// findService returns the Service that a route refers to, or the problem for the route's status. It records the
+// dependency even if the Service is missing, so that its creation translates the route again.
 func (b *binding) findService(to reference) (*v1.Service, *diagnostic.Problem) {
 	s := b.model.useService(b.route, to)
 	if s == nil {

@@ -47,6 +47,8 @@ func newConditionList(o client.Object, old []metav1.Condition) *conditionList {
 	return &conditionList{old: old, generation: o.GetGeneration()}
 }
 
+// add appends a condition to the new status of a Gateway API object. It consults the old conditions, so that an
+// unchanged status keeps its lastTransitionTime and causes no write.
 func (c *conditionList) add(conditionType string, status metav1.ConditionStatus, reason, message string) {
 	next, _ := conditions.Next(c.old, metav1.Condition{
 		Type:               conditionType,

@@ -52,6 +52,8 @@ func (p *parent) markConflicts(taken map[socket][]*listener) {
 	}
 }
 
+// conflictWith returns why the Gateway listener l cannot share its port with one of others, or nil. Listeners
+// can share a port only if they have the same mode, such as HTTP, and different hostnames.
 func (l *listener) conflictWith(others []*listener) *diagnostic.Problem {
 	for _, other := range others {
 		if other == l || other.socket() != l.socket() {

@@ -265,6 +265,8 @@ func (d *desired) isPostponed(o client.Object) bool {
 	return postponed
 }
 
+// loadBalancerTargetPorts returns the backend ports that a Gateway's LoadBalancer already uses in the hub. The
+// agent delays a write while a new node port may still be closed, but need not wait for these. l may be nil.
 func loadBalancerTargetPorts(l *clusterv1.LoadBalancer) (ports []int32) {
 	if l == nil {
 		return nil

@@ -101,7 +101,9 @@ func unsupportedVersion(messages []string) *diagnostic.Problem {
 	return problemf(gwv1.GatewayClassReasonUnsupportedVersion, "%s", messages[0])
 }
 
-// discover follows the installation, upgrade and removal of CRDs.
+// discover polls for the installation, upgrade and removal of the Gateway API CRDs until ctx is done, so that
+// the agent starts and stops watching their kinds without a restart. It polls less often once all are
+// installed.
 func (s *source) discover(ctx context.Context, c cache.Cache) {
 	var current installation
 	for {

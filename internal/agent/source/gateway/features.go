@@ -8,7 +8,8 @@ import (
 	"sigs.k8s.io/gateway-api/pkg/features"
 )
 
-// supportedFeatures returns the list for a GatewayClass's status. The specification requires it sorted.
+// supportedFeatures returns the Gateway API features to advertise in a GatewayClass's status: those that
+// Fairlead implements and the installed CRDs can express. The specification requires the list sorted.
 func supportedFeatures(crds gatewayapi.Installation) (supported []gwv1.SupportedFeature) {
 	var names []features.FeatureName
 	addIf := func(allowed bool, more ...features.FeatureName) {

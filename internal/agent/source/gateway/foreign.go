@@ -74,6 +74,9 @@ func (s *source) refreshForeignPolicies(ctx context.Context, byKind map[string][
 	}
 }
 
+// listForeignPolicies lists one kind of policy of another Gateway API implementation, such as Envoy Gateway's
+// SecurityPolicy. Fairlead does not enforce these, and reads them only to warn on their targets. A kind whose
+// CRD is missing has no policies.
 func (s *source) listForeignPolicies(ctx context.Context, kind foreignpolicy.Kind) (policies []*foreignpolicy.Policy, err error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()

@@ -61,7 +61,9 @@ type gateway struct {
 // allParents returns the Gateway and its ListenerSets, in order of precedence.
 func (g *gateway) allParents() []*parent { return append([]*parent{g.parent}, g.listenerSets...) }
 
-// addGateway adds o if it belongs to Fairlead. class is nil if its GatewayClass does not exist.
+// addGateway adds a Gateway and its listeners to the model if it belongs to Fairlead. An invalid Gateway is
+// added too, with the reason in g.rejected, so that its status can report it. class is nil if its GatewayClass
+// does not exist.
 func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	g := &gateway{spec: &o.Spec, status: &o.Status}
 	g.parent = &parent{Object: o, kind: kindGateway, gateway: g}
@@ -177,6 +179,8 @@ func (g *gateway) checkParameters() *diagnostic.Problem {
 		"spec.infrastructure.parametersRef is set, but Fairlead has no parameters; replace them with annotations and RoutePolicies")
 }
 
+// setSourceRanges limits the clients of a Gateway's LoadBalancer to the CIDRs in the source ranges annotation
+// that Services also use. An invalid entry rejects the Gateway, because ignoring it could admit all clients.
 func (g *gateway) setSourceRanges(annotations map[string]string) *diagnostic.Problem {
 	const key = v1.AnnotationLoadBalancerSourceRangesKey
 	for text := range strings.FieldsSeq(strings.ReplaceAll(annotations[key], ",", " ")) {
@@ -217,7 +221,9 @@ func (m *model) selectClass(g *gateway, request lbclass.Request) *diagnostic.Pro
 	return nil
 }
 
-// addListenerSet adds o if its Gateway belongs to Fairlead.
+// addListenerSet adds a ListenerSet, which contributes listeners to a Gateway, if that Gateway belongs to
+// Fairlead. A set from a namespace that the Gateway does not allow is added without listeners, so that its
+// status can report the refusal.
 func (m *model) addListenerSet(o *gwv1.ListenerSet) {
 	ref := o.Spec.ParentRef
 	owner := m.findParent(o, gwv1.ParentReference{Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name})

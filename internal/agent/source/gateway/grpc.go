@@ -26,6 +26,8 @@ func fromGRPC(rules []gwv1.GRPCRouteRule) (out []gwv1.HTTPRouteRule) {
 	return out
 }
 
+// fromGRPCFilters converts the filters of a GRPCRoute to those of an HTTPRoute, so that one translation serves
+// both kinds.
 func fromGRPCFilters(filters []gwv1.GRPCRouteFilter) (out []gwv1.HTTPRouteFilter) {
 	for _, in := range filters {
 		out = append(out, gwv1.HTTPRouteFilter{
@@ -39,6 +41,8 @@ func fromGRPCFilters(filters []gwv1.GRPCRouteFilter) (out []gwv1.HTTPRouteFilter
 	return out
 }
 
+// fromGRPCMatch converts a match of a GRPCRoute to that of an HTTPRoute, so that one translation serves both
+// kinds. The gRPC service and method become a path.
 func fromGRPCMatch(in gwv1.GRPCRouteMatch) gwv1.HTTPRouteMatch {
 	pathType, path := grpcPath(ptr.Deref(in.Method, gwv1.GRPCMethodMatch{}))
 	out := gwv1.HTTPRouteMatch{Path: &gwv1.HTTPPathMatch{Type: &pathType, Value: &path}}

@@ -16,7 +16,9 @@ import (
 // maxListedRules limits the rules that a condition's message describes.
 const maxListedRules = 3
 
-// httpRules converts the rules of an HTTPRoute or GRPCRoute, and records those that it cannot serve.
+// httpRules converts the rules of an HTTPRoute or GRPCRoute to those of a hub Route. For the route's status, it
+// explains in b.dropped which rules it cannot serve as written, and it rejects the route if that applies to
+// all.
 func (b *binding) httpRules() (rules []v1alpha1.RouteRule) {
 	var served bool
 	var denials, others []string

@@ -30,7 +30,8 @@ func (b *binding) setExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExterna
 	return convertExternalAuth(rule, in, authenticator)
 }
 
-// convertExternalAuth sets the authentication of rule. authenticator is the name of a backend.
+// convertExternalAuth makes rule ask an external authenticator whether to allow each request. It serves both
+// the ExternalAuth filter of a route and a RoutePolicy. authenticator is the name of a backend.
 func convertExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExternalAuthFilter, authenticator string) error {
 	auth := &v1alpha1.ExternalAuth{Backend: authenticator}
 	if in.ForwardBody != nil {
@@ -79,7 +80,8 @@ func checkExternalAuth(rule *v1alpha1.RouteRule) error {
 	return nil
 }
 
-// convertPolicyAuth converts the externalAuth of p. Each route resolves the backend, and so follows its Service.
+// convertPolicyAuth converts the externalAuth of a RoutePolicy to p.settings. The authenticator's backend is
+// only a placeholder here: each route that uses the policy resolves it, and so follows changes to its Service.
 func (m *model) convertPolicyAuth(p *routePolicy) error {
 	in := p.Spec.ExternalAuth
 	if in == nil {

@@ -18,7 +18,9 @@ import (
 // sessionNamePattern matches the cookie names that the hub accepts.
 var sessionNamePattern = regexp.MustCompile(`^[\w.-]{1,128}$`)
 
-// setSessionPersistence converts the sessionPersistence of a rule whose backends are set.
+// setSessionPersistence converts the sessionPersistence of a Gateway API rule to affinity, which keeps a client
+// on one target by a cookie or header. The rule's backends must be set already, because it checks that they
+// support affinity.
 func (b *binding) setSessionPersistence(rule *v1alpha1.RouteRule, in gwv1.HTTPRouteRule) error {
 	session := in.SessionPersistence
 	if session == nil {

@@ -110,6 +110,8 @@ func readHub(ctx context.Context, from client.Reader, namespace string) (*hubSta
 	)
 }
 
+// listOwned lists one kind in the tenant's hub namespace, and stores in into the objects that the agent wrote
+// for Gateway API. hubState.replace drops those of other sources.
 func listOwned(ctx context.Context, from client.Reader, namespace string, list client.ObjectList, into *hubState) error {
 	if err := from.List(ctx, list, client.InNamespace(namespace)); err != nil {
 		return fmt.Errorf("reading the hub's %s: %w", reflect.TypeOf(list).Elem().Name(), err)
@@ -135,7 +137,9 @@ func (h *hubState) replace(id objectID, next client.Object) {
 	}
 }
 
-// replaceIn implements hubState.replace for one kind, and keeps the index h.bySubject consistent with byName.
+// replaceIn stores one hub object in the agent's record of what it wrote for Gateway API, or removes it if next
+// is nil or belongs to another source. It also updates h.bySubject, with which a reconcile finds the hub
+// objects of only the tenant objects that it recomputes.
 func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, next client.Object) {
 	if previous, exists := byName[name]; exists {
 		id := idOf(previous)

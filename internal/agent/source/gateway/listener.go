@@ -120,7 +120,9 @@ func (l *listener) reject(problem *diagnostic.Problem) {
 	l.invalid = problem
 }
 
-// restrictKinds narrows the kinds that the protocol supports to those in allowedRoutes, if it has any.
+// restrictKinds narrows the route kinds that can attach to a Gateway listener to those in allowedRoutes, if it
+// lists any. A kind that the protocol does not support is reported in ResolvedRefs, and the listener is invalid
+// if no kind remains.
 func (l *listener) restrictKinds() {
 	if l.AllowedRoutes == nil || len(l.AllowedRoutes.Kinds) == 0 {
 		return

@@ -58,6 +58,8 @@ type model struct {
 	services map[syncer.Key]*usedService
 }
 
+// newModel returns an empty model of a cluster's Gateway API configuration, which build then fills. The agent
+// derives hub objects and status from it, and "migrate check" its predictions.
 func newModel(in *input, hub *hubState, defaults syncer.Defaults) *model {
 	return &model{
 		in:               in,

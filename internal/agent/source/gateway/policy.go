@@ -18,6 +18,8 @@ type policy struct {
 	policyReports
 }
 
+// addPolicy adds a BackendTLSPolicy, which says how proxies verify a backend's certificate, and indexes it by
+// the Services that it targets. An invalid policy is added too, with the reason in p.rejected.
 func (m *model) addPolicy(o *gwv1.BackendTLSPolicy) {
 	p := &policy{BackendTLSPolicy: o, policyReports: m.newPolicyReports(kindTLSPolicy, o)}
 	p.settings.ServerName = string(o.Spec.Validation.Hostname)
@@ -41,6 +43,8 @@ func targetsService(ref gwv1.LocalPolicyTargetReferenceWithSectionName) bool {
 	return ref.Group == "" && ref.Kind == kindService
 }
 
+// setPolicyCABundle reads the CA certificates with which proxies verify the backends of a BackendTLSPolicy. It
+// rejects the policy only if none is usable; other broken references are reported in p.unresolved.
 func (m *model) setPolicyCABundle(p *policy) {
 	var refs []gwv1.ObjectReference
 	for _, ref := range p.Spec.Validation.CACertificateRefs {

@@ -369,6 +369,9 @@ func (p *preview) checkBinding(v *Verdict, b *binding) {
 	}
 }
 
+// checkFilter adds the findings of "migrate check" for an ExtensionRef filter of another Gateway API
+// implementation. Fairlead runs no such filter, so it always blocks the move. If the filter's object is known,
+// checkUse also assesses its settings.
 func (p *preview) checkFilter(v *Verdict, id foreignpolicy.ID, scopes []scope) {
 	v.blockf("every request to a rule with the filter %s gets status 500; replace the filter, and remove it "+
 		"(if it restricts access, only once the old Gateway has stopped)", id)

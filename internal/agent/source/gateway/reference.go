@@ -45,6 +45,9 @@ func (m *model) allowsNamespace(from gwv1.FromNamespaces, selector *metav1.Label
 	return false
 }
 
+// selectsNamespace reports whether a namespace's labels match the selector with which a Gateway admits routes
+// or ListenerSets. An invalid selector admits none. In "migrate check", a Namespace that was not read can be
+// assumed to match.
 func (m *model) selectsNamespace(selector *metav1.LabelSelector, name string) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
 	if err != nil {
@@ -59,7 +62,9 @@ func (m *model) selectsNamespace(selector *metav1.LabelSelector, name string) bo
 	return found && parsed.Matches(labels.Set(namespace.Labels))
 }
 
-// checkGrant returns a problem unless an object of the given kind may refer to another.
+// checkGrant returns a problem if from, an object of the given kind, refers to a Service, Secret or ConfigMap
+// in another namespace without a ReferenceGrant there. This keeps one namespace from exposing the backends or
+// using the certificates of another.
 func (m *model) checkGrant(kind string, from client.Object, to reference) *diagnostic.Problem {
 	if to.key.Namespace == from.GetNamespace() {
 		return nil

@@ -68,7 +68,8 @@ type attachment struct {
 	rejected  *diagnostic.Problem
 }
 
-// newRoute returns nil if o is not a route.
+// newRoute converts any of the five Gateway API route kinds to the model's common form, or returns nil if o is
+// not a route. A TLS, TCP or UDP route with several rules gets no backends, and is marked with hasExtraRules.
 func newRoute(o client.Object) *route {
 	switch o := o.(type) {
 	case *gwv1.HTTPRoute:

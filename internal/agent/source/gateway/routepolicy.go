@@ -59,6 +59,9 @@ func (p *routePolicy) targetOf(ref policyv1.TargetReference) reference {
 	return reference{ref.Kind, syncer.Key{Namespace: p.Namespace, Name: ref.Name}}
 }
 
+// addRoutePolicy adds a RoutePolicy, Fairlead's object for restrictions, limits and other settings of Gateways
+// and routes, and indexes it by its targets. An invalid policy is indexed too, so that its targets are not
+// served as if they had no restrictions.
 func (m *model) addRoutePolicy(o *policyv1.RoutePolicy) {
 	p := &routePolicy{RoutePolicy: o, servedTargets: sets.New[reference](), policyReports: m.newPolicyReports(kindRoutePolicy, o)}
 	p.invalid = m.convertRoutePolicy(p)
@@ -91,6 +94,8 @@ func (m *model) convertRoutePolicy(p *routePolicy) error {
 	return firstError(allowedErr, deniedErr, authErr, ruleErr)
 }
 
+// canonicalRanges validates the allowed or denied client ranges of a RoutePolicy, and clears their host bits.
+// One invalid entry fails the whole list, because skipping it could admit clients that the policy excludes.
 func canonicalRanges(field string, ranges []string) (canonical []string, err error) {
 	for _, text := range ranges {
 		prefix, err := netip.ParsePrefix(text)
@@ -102,6 +107,8 @@ func canonicalRanges(field string, ranges []string) (canonical []string, err err
 	return canonical, nil
 }
 
+// convertBasicAuth converts the basicAuth of a RoutePolicy. Proxies cannot read the tenant's Secrets, so it
+// plans a copy of the password file as a RouteCertificate in the hub, and makes p.settings refer to that copy.
 func (m *model) convertBasicAuth(p *routePolicy) error {
 	auth := p.Spec.BasicAuth
 	if auth == nil {

@@ -93,6 +93,8 @@ func (p *reconcilePass) emitNewWarning(kind string, o client.Object, old []metav
 
 // The following methods return copies of the objects whose status is outdated, with the new status.
 
+// gatewayClassUpdates returns Fairlead's GatewayClasses whose status must be written. The status says whether
+// the class is valid, whether the installed Gateway API version is supported, and which features are available.
 func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 	for _, class := range m.classes {
 		if class.Spec.ControllerName != v1alpha1.GatewayController {
@@ -149,6 +151,8 @@ func equalButForCounts(old, next gwv1.GatewayStatus) bool {
 	return equality.Semantic.DeepEqual(old, next)
 }
 
+// listenerSetUpdates returns copies of the ListenerSets whose status has changed, with the new status, for
+// writeStatus to write to the tenant cluster.
 func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
 	for _, g := range p.model.gateways {
 		for _, set := range g.listenerSets {
@@ -164,6 +168,8 @@ func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
 	return updates
 }
 
+// policyUpdates returns the BackendTLSPolicies whose status must be written. It checks only those that this
+// reconcile recomputed.
 func (m *model) policyUpdates() (updates []statusUpdate) {
 	for subject, p := range affectedAmong(m, m.policies) {
 		next := m.policyAncestors(p)
@@ -209,6 +215,8 @@ func (m *model) layer4Routes() (routes []*route) {
 	return routes
 }
 
+// routeStatusOf returns a pointer to the status that all Gateway API route kinds share, through which callers
+// read or change it. It panics if route is not a route.
 func routeStatusOf(route client.Object) *gwv1.RouteStatus {
 	switch r := route.(type) {
 	case *gwv1.HTTPRoute:

@@ -160,6 +160,8 @@ func (c *conditionList) addParentAccepted(p *parent) {
 	c.add(conditionAccepted, metav1.ConditionTrue, string(gwv1.GatewayReasonListenersNotValid), message)
 }
 
+// listenerSetStatus computes the status of a ListenerSet, which adds listeners to a Gateway: its own
+// conditions, and an entry for each listener. old provides the transition times of unchanged conditions.
 func (p *reconcilePass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
 	var oldListeners []gwv1.ListenerStatus
 	for _, entry := range old.Listeners {

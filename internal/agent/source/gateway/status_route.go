@@ -195,7 +195,9 @@ func (b *binding) podProblem() *diagnostic.Problem {
 	return firstProblem(checkPods(own), checkPods(authenticators))
 }
 
-// checkPods returns a problem if there are backends, and none of them leads to a ready Pod.
+// checkPods returns a problem if there are backends, and none of them leads to a ready Pod. The result only
+// explains, in the route's Programmed condition, why requests fail. A specific cause, such as a refused
+// endpoint, wins over the general advice.
 func checkPods(backends map[string]backend) *diagnostic.Problem {
 	var services []string
 	for _, used := range backends {

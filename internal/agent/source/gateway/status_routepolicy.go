@@ -74,6 +74,8 @@ func (m *model) routePolicyAncestors(p *routePolicy) []policyv1.PolicyAncestorSt
 	return all[:min(len(all), maxAncestors)]
 }
 
+// ancestorStatus returns one entry of a RoutePolicy's status.ancestors, which says whether the policy is
+// accepted there. The ancestor is a Gateway that uses the policy, or a target that was not found.
 func (p *routePolicy) ancestorStatus(ancestor reference, problem *diagnostic.Problem) policyv1.PolicyAncestorStatus {
 	ref := policyv1.AncestorReference{Group: gwv1.GroupName, Kind: ancestor.kind, Namespace: ancestor.key.Namespace, Name: ancestor.key.Name}
 	var old []metav1.Condition

@@ -17,7 +17,9 @@ import (
 // caKey is the key of the CA certificates in a ConfigMap.
 const caKey = "ca.crt"
 
-// configureTLS configures a listener with the protocol HTTPS or TLS.
+// configureTLS applies the TLS options, server certificates and client validation of a Gateway listener with
+// the protocol HTTPS or TLS. A TLS listener in the mode Passthrough needs none of them, because its backends
+// terminate TLS.
 func (m *model) configureTLS(l *listener) {
 	tls := ptr.Deref(l.TLS, gwv1.ListenerTLSConfig{})
 	policy, err := tlsPolicyOf(tls.Options)
@@ -68,6 +70,8 @@ func (m *model) setServerCertificates(l *listener, refs []gwv1.SecretObjectRefer
 	}
 }
 
+// setClientValidation makes a listener ask for client certificates if its Gateway configures that for the port.
+// Without a usable CA certificate, it rejects the listener, which would otherwise admit unverified clients.
 func (m *model) setClientValidation(l *listener) {
 	g := l.parent.gateway
 	validation := g.clientValidation(l.Port)
@@ -141,7 +145,9 @@ func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindRe
 	return bundle, first
 }
 
-// caCertificates returns the certificates in one ConfigMap.
+// caCertificates returns the CA certificates in one ConfigMap, with which proxies verify a Gateway's clients or
+// a BackendTLSPolicy's backends. In "migrate check", a ConfigMap that was not read can be assumed valid, and
+// yields a placeholder.
 func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kindReason string) (string, *diagnostic.Problem) {
 	if ref.Group != "" || ref.Kind != kindConfigMap {
 		return "", problemf(kindReason, "the CA certificate %s is not a ConfigMap; refer to a ConfigMap with the key %s", ref.Name, caKey)

@@ -15,7 +15,9 @@ import (
 // tlsOptionPrefix starts Fairlead's keys in the tls.options of a listener.
 const tlsOptionPrefix = "fairlead.dev/"
 
-// tlsPolicyOf returns the policy in the options of a listener, or nil if they have none.
+// tlsPolicyOf returns the TLS versions, cipher suites and curves that a Gateway listener sets in tls.options,
+// or nil if it sets none. It skips the options of other implementations, but an unknown one with Fairlead's
+// prefix is an error.
 func tlsPolicyOf(options map[gwv1.AnnotationKey]gwv1.AnnotationValue) (*v1alpha1.TLSPolicy, error) {
 	isSeparator := func(r rune) bool { return r == ',' || r == ':' || unicode.IsSpace(r) }
 

@@ -155,7 +155,8 @@ func (m *model) updateSecret(key syncer.Key) bool {
 	return true
 }
 
-// updateService translates the routes of a Service again if necessary. resolvePorts handles its endpoints.
+// updateService updates the model after a backend Service has changed. It translates the routes that use the
+// Service again only if a field that they depend on differs. resolvePorts handles its endpoints.
 func (m *model) updateService(key syncer.Key) {
 	used := m.services[key]
 	if used == nil {

@@ -78,6 +78,9 @@ func (i *inbox) take() changeSet {
 	return taken
 }
 
+// watches returns the watches of the Gateway API controller. That controller has a single key, so the handlers
+// return no keys: they record what changed and request a reconcile (a pass). The Gateway API kinds are missing
+// here because their CRDs may not exist; discover starts their watches.
 func (s *source) watches() []syncer.Watch {
 	onSettingsChange := handler.EnqueueRequestsFromMapFunc(func(context.Context, client.Object) []reconcile.Request {
 		s.requestRebuild()

@@ -182,6 +182,8 @@ func (r *adapter) Forget(key syncer.Key) {
 	r.conflicts.remove(key)
 }
 
+// RetentionEvent returns the warning that an Ingress is missing although the agent did not see its deletion. It
+// may have been lost in a restore, so the agent keeps its hub objects until the given time.
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	const note = "Ingress %s and possibly others disappeared without an observed deletion, " +
 		"for example because this cluster was restored from a backup. They are served until %s. " +

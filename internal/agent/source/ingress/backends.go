@@ -22,7 +22,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// resolveBackends returns the usable backends of t, sorted by name.
+// resolveBackends resolves the Services that a translated Ingress names to the backends of its Route, sorted by
+// name. It omits unusable ones with a warning, and their requests get status 503.
 func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) ([]v1alpha1.RouteBackend, error) {
 	var backends []v1alpha1.RouteBackend
 	for _, name := range slices.Sorted(maps.Keys(t.Services)) {

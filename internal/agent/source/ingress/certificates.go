@@ -96,7 +96,9 @@ type fallbackCertificate struct {
 	certified sets.Set[string]
 }
 
-// addDefaultCertificate copies the default certificate of the IngressClass.
+// addDefaultCertificate plans the copy of the IngressClass's default certificate in the hub, for the hosts that
+// have none of their own. The result includes the certificate's DNS names, which decide whether it also serves
+// the hostname that Fairlead generates. If the Secret is unusable, it returns the previous copy, if any.
 func (b *builder) addDefaultCertificate(ctx context.Context) (fallbackCertificate, error) {
 	key, ok := b.class.defaultCertificate()
 	if !ok {

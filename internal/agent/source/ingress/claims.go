@@ -115,6 +115,8 @@ func (a arbiter) withMemos() arbiter {
 // memo holds a result for each Ingress during one reconcile. A nil memo remembers nothing.
 type memo[T any] map[client.ObjectKey]T
 
+// get returns compute(ing), and remembers the result for the rest of one reconcile. Deciding which namespace
+// owns a host examines the same Ingresses repeatedly.
 func (m memo[T]) get(ing *networkingv1.Ingress, compute func(*networkingv1.Ingress) T) T {
 	if m == nil {
 		return compute(ing)

@@ -169,7 +169,8 @@ func (c *ingressClass) origin(class string) v1alpha1.Origin {
 	return v1alpha1.Origin{Kind: v1alpha1.OriginIngresses, Name: class + "/" + c.Name}
 }
 
-// loadBalancerFor returns the LoadBalancer that c has in a LoadBalancerClass.
+// loadBalancerFor returns the desired LoadBalancer, with ports 80 and 443, that all Ingresses of the
+// IngressClass c share if they use the LoadBalancerClass class. It provides their address.
 func (c *ingressClass) loadBalancerFor(class string, published []string) *clusterv1.LoadBalancer {
 	var pools []string
 	if c.spec.AddressPool != "" {

@@ -44,6 +44,8 @@ type garbage struct {
 	certificates map[syncer.Key]*v1alpha1.RouteCertificate
 }
 
+// objects returns the hub's LoadBalancers and RouteCertificates for which the collector has found no user so
+// far. It deletes those that remain after all checks.
 func (g garbage) objects() []client.Object {
 	var objects []client.Object
 	for _, balancer := range g.balancers {
@@ -71,6 +73,8 @@ func isForGateways(o client.Object) bool {
 	return false
 }
 
+// controller returns the controller that deletes the hub's LoadBalancers and RouteCertificates that no Route or
+// Ingress needs anymore. Ingresses share these objects, so the deletion of one Ingress cannot decide that.
 func (c *collector) controller() syncer.Controller {
 	return syncer.Controller{
 		Name:       "ingress-collector",

@@ -109,6 +109,9 @@ func (r *adapter) Desired(
 	return b.set, b.finish, nil
 }
 
+// newBuilder gathers the inputs for computing the hub objects of one Ingress: its IngressClass with the default
+// annotations, and its existing Route and TargetGroups. snapshot is set only after a hub restore, and the
+// builder then bypasses the hub cache.
 func (r *adapter) newBuilder(
 	ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot,
 ) (*builder, error) {

@@ -42,6 +42,8 @@ type ingressClass struct {
 // classList holds the agent's IngressClasses: standardClass, and then the others from the oldest to the newest.
 type classList []*ingressClass
 
+// ingressClasses returns the IngressClasses that name Fairlead as their controller, with their parameters. The
+// class that is installed with the agent comes first, and then the others from the oldest to the newest.
 func (r *adapter) ingressClasses(ctx context.Context) (classList, error) {
 	list := &networkingv1.IngressClassList{}
 	if err := r.Tenant.List(ctx, list); err != nil {

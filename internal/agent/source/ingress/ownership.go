@@ -370,6 +370,8 @@ type conflicts struct {
 	byNamespace map[string]sets.Set[syncer.Key]
 }
 
+// add remembers that an Ingress was denied a host that another namespace owns, so that it is reconciled again
+// when another Ingress of its own namespace changes.
 func (c *conflicts) add(key syncer.Key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

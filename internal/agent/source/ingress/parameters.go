@@ -114,6 +114,9 @@ func (r *adapter) discoverParameters(ctx context.Context, c cache.Cache, _ reque
 	}
 }
 
+// cacheParameters starts the informer for IngressClassParameters, and waits until it has synced. It first lists
+// them without the cache, because an older installation can lack the CRD or the permission, and the caller
+// needs that error.
 func (r *adapter) cacheParameters(ctx context.Context, c cache.Cache) error {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
@@ -144,7 +147,9 @@ func (r *adapter) watchParameters(affected func(context.Context) []syncer.Key) s
 	})
 }
 
-// readParameters adds the parameters that ref names to class. ref may be nil.
+// readParameters adds the IngressClassParameters that ref names to class; ref may be nil. A wrong or
+// unavailable reference is not an error: class.unreadable records the reason, so that only this IngressClass is
+// affected.
 func (r *adapter) readParameters(ctx context.Context, ref *networkingv1.IngressClassParametersReference, class *ingressClass) error {
 	if ref == nil {
 		return r.readImplicitParameters(ctx, class)

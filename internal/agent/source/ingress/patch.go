@@ -84,7 +84,8 @@ func (r *adapter) recordPatch(patched *networkingv1.Ingress, err error) error {
 	return nil
 }
 
-// patchAddresses returns a patched copy of ing. The UID in the patch protects a recreated Ingress.
+// patchAddresses replaces the addresses in the status of an Ingress, or clears them if there are none, and
+// returns the patched copy. The UID in the patch protects an Ingress that was recreated with the same name.
 func patchAddresses(ctx context.Context, c client.Client, ing *networkingv1.Ingress, addresses []string) (*networkingv1.Ingress, error) {
 	var shown []networkingv1.IngressLoadBalancerIngress
 	for _, address := range addresses {

@@ -37,6 +37,9 @@ type reservations struct {
 	nextSweep time.Time
 }
 
+// get returns the namespace for which the hostname c is reserved, or the zero value if there is none or the
+// reservation has expired. A reservation keeps other namespaces off a host while no Route shows its owner:
+// before the first write, and after the last Ingress is gone.
 func (r *reservations) get(c claim) reservation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,6 +94,8 @@ func (r *reservations) add(c claim, added reservation) {
 	}
 }
 
+// remove drops the reservation of the hostname c, and its entry in the namespace's expiry queue. The caller
+// must hold r.mu.
 func (r *reservations) remove(c claim) {
 	old, found := r.byClaim[c]
 	if !found {

@@ -91,7 +91,8 @@ type outcome struct {
 
 func (o outcome) warnings() feedback.Problems { return slices.Concat(o.own, o.hub) }
 
-// report publishes the Route's addresses and emits events for what has changed.
+// report writes the Route's addresses to the status of the Ingress, and emits events for what has changed since
+// the last report. Ingresses have no conditions, so events are how their owners learn of problems.
 func (b *builder) report(ctx context.Context, result syncer.Result) error {
 	addresses := b.addresses()
 	addressesChanged := !slices.Equal(shownAddresses(b.ingress), addresses)

@@ -81,6 +81,9 @@ func aliasedServiceNames(svc client.Object) []string {
 	return []string{key.String()}
 }
 
+// Watches returns the cache indexes and the watches that reconcile an Ingress when something that it depends on
+// changes, such as its class, Services, Secrets, hub objects or other Ingresses. syncer.Loop itself enqueues an
+// Ingress when it or its Route changes.
 func (r *adapter) Watches() []syncer.Watch {
 	return append(routing.HostIndexes(),
 		syncer.IndexValues(syncer.Tenant, &networkingv1.Ingress{}, referenceIndex, references),

@@ -93,6 +93,10 @@ func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 	return &clusterv1.LoadBalancerList{}, &clusterv1.LoadBalancerList{}
 }
 
+// Watches returns the additional watches for copying a Cluster API management cluster's LoadBalancers to the
+// hub. Changes in the hub also wake the Machine controllers, because a Machine's deletion waits until the hub
+// reports it as drained. Deleted local TargetGroups are remembered, unless they are only moving to another
+// cluster.
 func (r *adapter) Watches() []syncer.Watch {
 	notify := func(keys []syncer.Key) []syncer.Key {
 		for _, key := range keys {

@@ -43,7 +43,9 @@ func NewSource(env *syncer.Env) syncer.Source {
 
 type groupEvent = syncer.WatchEvent[*v1alpha1.TargetGroup]
 
-// Controllers implements syncer.Source.
+// Controllers returns two controllers. "nodes" writes the cluster's Nodes to TargetGroups in the hub, and
+// ignores Node updates that change no target. "node-health" emits an event when all Nodes fail the proxies'
+// health checks, and when one recovers.
 func (r *nodes) Controllers() []syncer.Controller {
 	enqueueIf := func(ok bool) []syncer.Key {
 		if ok {

@@ -75,6 +75,8 @@ func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 	return &v1.ServiceList{}, &clusterv1.LoadBalancerList{}
 }
 
+// Watches returns the cache indexes and the watches that reconcile a Service when its endpoints, Pods or
+// TargetGroups change, or the settings from the hub do. syncer.Loop already watches Services and LoadBalancers.
 func (r *adapter) Watches() []syncer.Watch {
 	return append(podtargets.Indexes(),
 		r.trigger.Watch(),
@@ -229,6 +231,9 @@ func (r *adapter) Desired(
 	}, err
 }
 
+// AddFinalizer marks a Service as managed by the agent, with a finalizer and an annotation, so that its
+// deletion waits for the cleanup in the hub. It does nothing if l belongs to another Service. While many
+// LoadBalancers are being written, it defers the patch, and the Service is enqueued again later.
 func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) error {
 	at := r.filter.PublishMode(s)
 	if l != nil && !serviceclaim.CreatedFrom(l, s) || serviceclaim.IsClaimed(s, at) {
@@ -270,6 +275,8 @@ func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	return r.removeStatus(ctx, s, finalizer)
 }
 
+// RemoveFinalizer removes the agent's finalizer and annotation from a Service that it no longer serves. If
+// another controller may also serve s, it clears the status only afterward; see clearsStatusLast.
 func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
 		if err := r.clearStatus(ctx, s); err != nil {
@@ -283,6 +290,8 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 	return r.removeStatus(ctx, s, finalizer)
 }
 
+// Forget drops what the agent remembers in memory about a Service that no longer exists. It changes nothing in
+// either cluster.
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.withdrawn.Delete(key)
@@ -304,7 +313,9 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 			key, until.UTC().Format(time.RFC3339))}
 }
 
-// desiredState returns the desired hub state for s. l is the existing LoadBalancer, or nil.
+// desiredState computes the LoadBalancer that the Service s needs in the hub, and the problems to report on s,
+// without writing them. It chooses the class, the forwarding mode, and the targets: another controller's load
+// balancer, the Pods, or node ports. l is the existing LoadBalancer, or nil.
 func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Desired, error) {
 	asked, _ := r.filter.Class(s)
 	selection := r.selectClass(s, l)
@@ -466,6 +477,8 @@ func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	return &next, true
 }
 
+// emit records a Kubernetes event on a Service for an outcome, which is the content of its Programmed
+// condition. The event is a warning unless the outcome is OK.
 func (r *adapter) emit(s *v1.Service, v Outcome) {
 	h := syncer.Event{
 		About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},

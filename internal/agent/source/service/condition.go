@@ -136,6 +136,7 @@ func serviceMessage(c *metav1.Condition) string {
 	return c.Message
 }
 
+// text formats a problem for a Service's Programmed condition, naming the port or field that it affects.
 func (p Problem) text() string {
 	switch {
 	case p.Port != 0 && strings.Contains(p.Message, fmt.Sprintf("%s/%d ", p.Protocol, p.Port)):

@@ -267,7 +267,9 @@ func (w *Desired) hasTCPPort() bool {
 	return slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Protocol == clusterv1.ProtocolTCP })
 }
 
-// setProxyProtocolPorts limits the PROXY protocol to the ports that the Service lists, if any.
+// setProxyProtocolPorts limits the PROXY protocol, which tells targets the client's address, to the TCP ports
+// in the Service's proxy-protocol-ports annotation. That annotation alone turns on version 2. If it matches no
+// port, the protocol is turned off, because an empty list in the spec would mean all ports.
 func (w *Desired) setProxyProtocolPorts(s *v1.Service) {
 	listed := commalist.Split(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
 	if len(listed) == 0 || len(w.Spec.Ports) == 0 {

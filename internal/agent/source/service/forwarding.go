@@ -236,7 +236,9 @@ func forcesDirect(class *v1alpha1.LoadBalancerClass) bool {
 	return class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.SourceIP == v1alpha1.SourceIPDirect
 }
 
-// directObstacle returns the setting that rules out direct forwarding for s and how to change it, or "".
+// directObstacle returns the setting that rules out direct forwarding for s and how to change it, or "". It
+// applies to Services that would otherwise be forwarded directly: those with externalTrafficPolicy Local, and
+// those whose class forces it.
 func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBalancerClass) string {
 	annotation := func(key string) string { return strings.TrimSpace(s.Annotations[key]) }
 	hasPort := func(protocol v1.Protocol) bool {

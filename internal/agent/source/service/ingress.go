@@ -78,6 +78,9 @@ func ingressRank(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalance
 	return len(shown) + max(0, slices.Index(s.Spec.IPFamilies, family))
 }
 
+// entry converts an address of a LoadBalancer to an entry for the Service's status.loadBalancer.ingress, or for
+// the annotation that replaces it. In the status, an IP address gets ipMode Proxy, so that kube-proxy does not
+// intercept its traffic. publishForwarding changes that mode for direct forwarding.
 func entry(a clusterv1.LoadBalancerAddress, at serviceclaim.PublishMode) v1.LoadBalancerIngress {
 	if a.Type == clusterv1.AddressTypeHostname {
 		return v1.LoadBalancerIngress{Hostname: a.Value}

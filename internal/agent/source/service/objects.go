@@ -50,6 +50,8 @@ func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 	return keys
 }
 
+// allServices requests a sync of every Service after the Tenant or a class has changed, because those settings
+// can affect any Service.
 func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []reconcile.Request) {
 	list := &v1.ServiceList{}
 	if err := r.Tenant.List(ctx, list); err != nil && ctx.Err() == nil {

@@ -125,6 +125,9 @@ func (r *adapter) patchStatus(ctx context.Context, s *v1.Service, patch map[stri
 	return r.recordPatch(s, "status", response, err)
 }
 
+// recordPatch handles the result of a patch of s, and counts it in the metrics. It remembers the new resource
+// version, so that Prepare delays the next sync until the cache shows the patch. A Service that was deleted
+// meanwhile is not an error.
 func (r *adapter) recordPatch(s *v1.Service, what string, response *v1.Service, err error) error {
 	r.Metrics.RecordWrite(syncer.Tenant, what, err)
 	if apierrors.IsNotFound(err) {

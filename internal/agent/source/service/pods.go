@@ -34,7 +34,9 @@ func Programmed(l *clusterv1.LoadBalancer) bool {
 	return conditions.IsTrue(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 }
 
-// BuildForPods is like Build, but the targets are the endpoints in the Service's EndpointSlices.
+// BuildForPods returns the desired LoadBalancer and targets for a Service whose traffic goes straight to its
+// Pods, instead of to node ports as with Build. from holds the Service's EndpointSlices, and existing is the
+// current LoadBalancer, or nil.
 func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Desired {
 	before := deref(existing).Spec
 	pods := podtargets.Resolve(s, followRenamedPorts(s, before.Ports, from))

@@ -247,6 +247,8 @@ func (c *Cluster) write(ctx context.Context, obj client.Object, change func(curr
 	return changeErr
 }
 
+// notify sends handler the informer event for a write to the fake cluster. before is nil for a creation, and
+// after is nil for a deletion. A write that changed nothing sends no event.
 func notify(handler toolscache.ResourceEventHandler, before, after client.Object) {
 	switch {
 	case before == nil && after == nil:
@@ -259,6 +261,8 @@ func notify(handler toolscache.ResourceEventHandler, before, after client.Object
 	}
 }
 
+// setDefaults fills in the fields that a real API server would set on a new object, for the fake cluster in
+// tests.
 func setDefaults(obj client.Object) {
 	// The UID does not depend on the order of writes, because golden files contain it.
 	obj.SetUID(types.UID("uid-" + obj.GetNamespace() + "-" + obj.GetName()))
@@ -270,6 +274,8 @@ func setDefaults(obj client.Object) {
 	}
 }
 
+// setServiceDefaults imitates the API server's defaults and node port allocation for the fake cluster. A node
+// port depends only on the Service's port, so that tests are repeatable.
 func setServiceDefaults(svc *v1.Service) {
 	if len(svc.Spec.IPFamilies) == 0 {
 		svc.Spec.IPFamilies = []v1.IPFamily{v1.IPv4Protocol}

@@ -19,6 +19,8 @@ const (
 	calicoInterface = "bpfin.cali"
 )
 
+// hasAnyInterface reports whether the host has a network interface with one of the names. The Detector
+// recognizes Cilium and Calico's eBPF mode by the interfaces that they create.
 func hasAnyInterface(names ...string) (bool, error) {
 	for _, name := range names {
 		_, err := netlink.LinkByName(name)

@@ -25,7 +25,9 @@ const (
 	wrongInterface = "on a host with several NICs, replies can leave through the wrong one"
 )
 
-// table lists the features. Add none that Linux 5.14 cannot have.
+// table lists the kernel features that a proxy uses and a distribution can omit. Each has a test, the modules
+// that provide it, and what fails without it, so that Missing can tell the administrator what a host lacks.
+// Add none that Linux 5.14 cannot have.
 func table() []Feature {
 	return []Feature{
 		{

@@ -55,6 +55,9 @@ func dataPlaneOwners() []Owner {
 	return []Owner{HTTPOwner(), BuiltinOwner(), NFTablesOwner(netfilter.MainTable)}
 }
 
+// list returns the addresses of all of the host's interfaces. The map value is true if one of the owners added
+// the address, so that a proxy can clean up its load balancer addresses, also after a restart, without
+// touching the host's own.
 func list(owners ...Owner) (map[netip.Addr]bool, error) {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -71,6 +74,8 @@ func list(owners ...Owner) (map[netip.Addr]bool, error) {
 	return nil, err
 }
 
+// dump reads the host's addresses once over netlink, for list. An address counts as added by one of the owners
+// if it is on an interface that Owner.Add uses, and its route metric, in which Add stores the Owner, matches.
 func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
 	ipv6Index, err := ipv6Interface()
 	if err != nil {

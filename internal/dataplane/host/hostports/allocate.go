@@ -90,7 +90,9 @@ const (
 	ignoreConnections
 )
 
-// tryBind tests whether a socket is free by binding it and closing it again. It returns EADDRINUSE if it is taken.
+// tryBind tests whether a socket is free by binding it and closing it again. It returns EADDRINUSE if it is
+// taken. Callers use it to find a free private port, and to detect a daemon of the host whose clients a
+// redirect would take.
 func tryBind(s lb.Socket, mode bindMode) error {
 	family := unix.AF_INET6
 	var address unix.Sockaddr = &unix.SockaddrInet6{Addr: s.Address.As16(), Port: int(s.Port)}

@@ -70,7 +70,10 @@ func (k *kernel) familyOf(a netip.Addr) *family {
 	return k.v6
 }
 
-// read returns the redirects and closed addresses in the kernel's table, which an earlier process may have written.
+// read returns the contents of the ports table in the kernel, which an earlier process may have written: the
+// redirects to private ports, the sockets whose clients wait for a listener (held), and the added addresses
+// whose unused ports are blocked. A restarted proxy keeps those private ports, so that a running Envoy's
+// listeners stay valid.
 func (k *kernel) read() (c contents, exists bool, err error) {
 	exists, err = k.conn.Exists(k.table)
 	if err != nil || !exists {
@@ -165,7 +168,9 @@ func (k *kernel) layouts() ([]*layout, error) {
 	return layouts, nil
 }
 
-// replace recreates the tables in one transaction.
+// replace recreates the ports tables with contents c. It serves the first write, and repairs after a failed
+// update or a change by another program. It uses one transaction, so that the host's daemons are never exposed
+// in between.
 func (k *kernel) replace(c contents) error {
 	layouts, err := k.layouts()
 	if err != nil {
@@ -207,7 +212,9 @@ func (k *kernel) update(removed, added contents) error {
 	return k.conn.Commit(&b)
 }
 
-// elements converts c to the elements of each nftables set.
+// elements converts c to the elements of each nftables set of the ports table, for writing or verifying them.
+// A held socket, whose new clients must wait for a restarting proxy, is listed as public but gets no redirect,
+// so the rules drop its packets.
 func (k *kernel) elements(c contents) map[*nft.Set][]nft.Element {
 	elements := map[*nft.Set][]nft.Element{}
 	add := func(set *nft.Set, key, value []byte) {
@@ -255,6 +262,9 @@ func PurgeAll() error {
 	return err
 }
 
+// purge deletes a proxy's ports table when the proxy is decommissioned or the host is cleaned up. It first
+// removes the load balancer addresses that the table protects, because they would otherwise expose the host's
+// daemons.
 func purge(name string) error {
 	k := newKernel(name)
 	defer k.conn.Close()
@@ -283,6 +293,9 @@ func purge(name string) error {
 	return k.purgeTables()
 }
 
+// purgeTables deletes this proxy's ports table in every nftables family. There can be three, because a kernel
+// without nft_socket needs additional ip and ip6 tables of the same name. It does nothing without
+// CAP_NET_ADMIN.
 func (k *kernel) purgeTables() error {
 	tables, err := k.conn.Tables(unix.NFPROTO_UNSPEC, k.table.Name)
 	if hostaddr.IsPermission(err) {

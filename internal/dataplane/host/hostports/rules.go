@@ -29,6 +29,9 @@ type family struct {
 	addresses *nft.Set
 }
 
+// newFamily describes the nftables sets of the ports table for IPv4 or IPv6. They hold the redirects from load
+// balancer ports to private ports, and the added addresses whose other ports are blocked. It creates nothing
+// in the kernel.
 func newFamily(ip nft.IP) *family {
 	sockets := func(name string) *nft.Set {
 		return &nft.Set{Name: name + ip.Suffix, KeyType: ip.SocketType(), KeyLen: ip.SocketLen()}
@@ -53,6 +56,9 @@ func (k *kernel) sets() (sets []*nft.Set) {
 	return sets
 }
 
+// chains returns all chains of the ports table. They redirect clients from load balancer ports to the
+// listeners' private ports, and refuse other connections to the addresses that the proxy has added, which
+// would reach the host's daemons. The output chains do the same for clients on this host.
 func (k *kernel) chains() []nft.Chain {
 	chains := []nft.Chain{
 		refuseChain(),

@@ -92,7 +92,9 @@ const (
 	installed
 )
 
-// New returns a Table. It creates the nftables table when the first listener or address needs it.
+// New returns a Table, which redirects load balancer ports to private ports and blocks the other ports of
+// added addresses. It creates the nftables table when the first listener or address needs it. Until Close, a
+// goroutine restores the rules and addresses if another program changes them.
 func New(o Options) *Table {
 	o.FirstPort = cmp.Or(o.FirstPort, DefaultFirstPort)
 	o.LastPort = cmp.Or(o.LastPort, DefaultLastPort)
@@ -374,6 +376,9 @@ func (t *Table) setRedirect(public lb.Socket, port uint16) {
 	}
 }
 
+// setClosed records whether the ports of a that have no load balancer must be blocked, so that a exposes no
+// daemon of the host. It remembers the value at the last commit, so that the next one writes only the
+// difference. The caller must hold t.mu.
 func (t *Table) setClosed(a netip.Addr, closed bool) {
 	if _, recorded := t.changedAddresses[a]; !recorded && closed != t.closed[a] {
 		t.changedAddresses[a] = t.closed[a]
@@ -437,7 +442,10 @@ func (t *Table) load() error {
 	return nil
 }
 
-// commit updates the kernel. It keeps an empty table, because open connections still need its NAT hooks.
+// commit writes the changed redirects and blocked addresses to the kernel, and replaces the whole table if an
+// incremental update is impossible or fails. It then deletes the conntrack entries that would keep UDP clients
+// on an old port. It keeps an empty table, because open connections still need its NAT hooks. The caller must
+// hold t.mu.
 func (t *Table) commit() error {
 	unchanged := len(t.changedPorts)+len(t.changedAddresses) == 0 && !t.external.changed
 	if unchanged && t.state != outdated {
@@ -541,6 +549,9 @@ func (t *Table) changedUDPPorts() staleFlows {
 	return ports
 }
 
+// keepRepairing periodically restores the ports table and the added addresses, until ctx is done. Another
+// program can remove them, for example with `nft flush ruleset`, which cuts off the listeners and exposes the
+// host's daemons on load balancer addresses.
 func (t *Table) keepRepairing(ctx context.Context) {
 	tick := time.NewTicker(repairInterval)
 	defer tick.Stop()
@@ -611,7 +622,9 @@ func (t *Table) verify() {
 	}
 }
 
-// restoreAddresses adds the addresses that another program, such as a network manager, has removed.
+// restoreAddresses adds the load balancer addresses to the host again that another program, such as a network
+// manager, has removed. The caller must hold t.mu, and must have restored the table, without which an address
+// would expose the host's daemons.
 func (t *Table) restoreAddresses() error {
 	if len(t.owners) == 0 {
 		return nil

@@ -45,7 +45,10 @@ func (r *Router) Err() error {
 // SetConfig replaces the load balancers whose replies are routed. It does not block.
 func (r *Router) SetConfig(c *lb.Config) { r.config.Store(c) }
 
-// Run follows the configuration and the host's routes until ctx is done. It does nothing without CAP_NET_ADMIN.
+// Run makes the replies of load balancers leave through the NIC that received their connection, until ctx is
+// done. On a host with several NICs, they could otherwise take the default route, and be dropped. It follows
+// the configuration and the host's routes, and does nothing without CAP_NET_ADMIN. While it runs, an abstract
+// socket tells PurgeUnlessRunning to keep the rules.
 func (r *Router) Run(ctx context.Context, log *slog.Logger) {
 	if presence, err := net.ListenPacket("unixgram", presenceSocket); err == nil {
 		defer presence.Close()

@@ -169,7 +169,9 @@ func (f family) newRule(priority int, mark, mask uint32, table int) netlink.Rule
 	return *r
 }
 
-// reconcile removes and adds objects to turn have into want. Objects with the same description are equal.
+// reconcile removes and adds the kernel's routes, routing rules or neighbor entries to turn have into want.
+// Objects with the same description are equal, and stay untouched, so that a periodic sync does not disturb
+// traffic. It continues after an error, and returns all errors.
 func reconcile[T any](have, want []T, describe func(T) string, add, remove func(*T) error) error {
 	missing := map[string]bool{}
 	for _, o := range want {

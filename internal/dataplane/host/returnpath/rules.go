@@ -15,7 +15,9 @@ const (
 	pathChain = "path_%d_%d_%x"
 )
 
-// chains returns all chains. The first path that matches a packet applies.
+// chains returns the nftables chains that send replies back through the NIC or router (the path) at which
+// their connection arrived. They store the path in a conntrack label, and turn that label into a packet mark,
+// which selects the path's routing table. The first path that matches a packet applies.
 func (t *table) chains(paths []path) []nft.Chain {
 	label := nft.FilterChain("label_connections", unix.NF_INET_PRE_ROUTING, netfilter.PriorityReturnLabel)
 	label.Add(nft.HasState(nft.StateRelated), nft.Accept()) // ICMP errors can come from the target's side.

@@ -49,6 +49,9 @@ type table struct {
 	routers   []entrance
 }
 
+// newTable describes the nftables table that routes the replies of one IP family through the receiving NIC.
+// Its sets hold the load balancer addresses, the routers through which clients have arrived, and the
+// interfaces whose src_valid_mark sysctl must be restored in a cleanup. It creates nothing in the kernel.
 func newTable(f family) *table {
 	return &table{
 		family:     f,
@@ -72,7 +75,9 @@ func newTable(f family) *table {
 	}
 }
 
-// load reads the state that a previous process has left, once for each connection.
+// load reads the state that a previous process has left in the nftables table, once for each netlink
+// connection. Open connections carry the ID of their return path in a conntrack label, so each NIC and router
+// must keep its ID. It also recovers the learned routers, and the sysctls that purge must restore.
 func (t *table) load() error {
 	if t.loaded {
 		return nil
@@ -210,7 +215,9 @@ func (t *table) syncSysctls(nics []*nic) error {
 	return nil
 }
 
-// syncChains replaces the table in one transaction, unless it is up to date.
+// syncChains installs the nftables rules that mark packets for their return paths. It replaces the table in
+// one transaction if the paths have changed or another program has modified the rules. The new table also
+// records the learned routers and the changed sysctls, which the next process reads with load.
 func (t *table) syncChains(paths []path, addresses addressCounts) error {
 	chains := t.chains(paths)
 	if reflect.DeepEqual(chains, t.installed) && t.verifier.VerifyRules() == nil {

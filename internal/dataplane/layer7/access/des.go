@@ -45,7 +45,9 @@ var (
 	}
 )
 
-// desCrypt hashes the first eight bytes of password. salt has two characters of desAlphabet.
+// desCrypt computes the traditional DES hash of crypt(3), so that basic authentication can verify the entries
+// that `htpasswd -d` writes to a password file. Only the first eight bytes of password count. salt has two
+// characters of desAlphabet.
 func desCrypt(password, salt string) string {
 	// Each bit of the salt swaps a pair of bits between the halves of the expansion.
 	saltBits := strings.IndexByte(desAlphabet, salt[0]) | strings.IndexByte(desAlphabet, salt[1])<<6

@@ -60,7 +60,8 @@ func (c *check) headerValue(h lb.Header) (string, error) {
 	return c.expand(lb.LiteralTemplate(h.Value)) // It counts toward the same limit.
 }
 
-// value returns the text for one part of a template: a variable's value for this request, or the literal text.
+// value returns the text for one part of a template: a variable's value for the client's request, or the
+// literal text. expand joins the parts into a sign-in URL, or into a field of the request to an authenticator.
 func (c *check) value(part lb.TemplatePart) string {
 	path, query, _ := strings.Cut(c.URI, "?")
 	switch part.Variable {

@@ -64,7 +64,8 @@ type listener struct {
 	table  atomic.Pointer[table]
 }
 
-// New returns a Server without listeners.
+// New returns the HTTP data plane that runs inside the proxy process, as an alternative to Envoy. It has no
+// listeners until Apply.
 func New(o Options) (*Server, error) {
 	s := &Server{
 		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),

@@ -36,6 +36,10 @@ func compileHosts(hosts []*lb.Host, previous map[*lb.Host][]step) map[*lb.Host][
 	return compiled
 }
 
+// compileSteps returns a host's rules and guards in the order of evaluation. It compiles the guards' regular
+// expressions once per configuration, so that requests only have to match them. A guard whose expression does
+// not compile refuses all requests, because skipping it would let other spellings of a path avoid a
+// restriction.
 func compileSteps(h *lb.Host) (steps []step) {
 	for _, s := range h.Steps(lb.EscapedPaths) {
 		compiled := step{Step: s}
@@ -48,6 +52,9 @@ func compileSteps(h *lb.Host) (steps []step) {
 	return steps
 }
 
+// matches reports whether the step, a rule or a guard, applies to a request's path. A guard sees the path with
+// most escapes intact, because it must detect the spellings that would avoid a restriction. A guard whose
+// expression did not compile matches every path, and so fails closed.
 func (s step) matches(u *url.URL) bool {
 	if s.Guard == lb.NoGuard {
 		return matchesPath(s.Rule, u.Path)

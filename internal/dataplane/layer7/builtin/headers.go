@@ -19,6 +19,9 @@ type proxyHeaders struct {
 	removed map[string]bool
 }
 
+// newProxyHeaders prepares the request headers that backends trust a proxy to set, such as X-Real-IP. Each one
+// is removed from the client's request in all its spellings, so that clients cannot forge it. Those with a
+// value are then set by the proxy.
 func newProxyHeaders() proxyHeaders {
 	headers := proxyHeaders{removed: map[string]bool{}}
 	for _, h := range lb.ProxyHeaders() {

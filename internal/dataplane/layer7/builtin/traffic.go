@@ -148,6 +148,8 @@ type routeTraffic struct {
 	samples map[lb.ObjectRef]*telemetry.Sample
 }
 
+// setRoutes sets the Routes whose traffic is counted, after a change of the configuration. It drops the
+// counters of removed Routes, and keeps add from recreating them for requests that are still running.
 func (t *routeTraffic) setRoutes(routes map[lb.ObjectRef]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -159,7 +159,9 @@ func (s accessService) Process(stream procv3.ExternalProcessor_ProcessServer) er
 	})
 }
 
-// limit applies the client limits to one request. The request counts as in progress until the stream ends.
+// limit answers Envoy's question whether one request is within the client limits: the request rate and the
+// concurrent requests that a rule allows each client address. The request counts as in progress until the
+// stream ends.
 func (s accessService) limit(stream procv3.ExternalProcessor_ProcessServer) error {
 	value := func(key string) string {
 		return strings.Join(metadata.ValueFromIncomingContext(stream.Context(), key), "")

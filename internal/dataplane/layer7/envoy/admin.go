@@ -27,6 +27,7 @@ type admin struct {
 	client http.Client
 }
 
+// newAdmin returns a client for the admin interface that one Envoy process serves on a Unix socket.
 func newAdmin(socket string) *admin {
 	return &admin{
 		socket: socket,

@@ -207,6 +207,8 @@ type reporting struct {
 	collector *collector
 }
 
+// apply adds the configured ways of reporting requests to an Envoy HTTP connection manager: traffic counters,
+// the access log on stdout, and export to an OpenTelemetry collector.
 func (r reporting) apply(hcm *hcmv3.HttpConnectionManager) {
 	if r.counters {
 		hcm.AccessLog = append(hcm.AccessLog, requestCounters()...)

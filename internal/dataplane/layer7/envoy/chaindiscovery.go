@@ -129,6 +129,8 @@ func secretLoader(id lb.CertificateID) *resource {
 	return newResource(clusterType, name, encode(&clusterv3.Cluster{Name: name, TransportSocket: tlsSocket(tls)}))
 }
 
+// usingCertificates returns TLS settings that refer to certificates by name. Envoy fetches the certificates
+// and their keys separately, as secrets on the proxy's xDS stream.
 func usingCertificates(ids ...lb.CertificateID) *tlsv3.CommonTlsContext {
 	source := fromStream()
 	// If the proxy stops between a secretLoader and its secret, the default timeout unblocks Envoy.

@@ -91,6 +91,8 @@ func newCollector(o CollectorOptions, proxy string) (*collector, error) {
 	return &collector{CollectorOptions: o, proxy: proxy, cluster: newResource(clusterType, collectorCluster, encode(cluster))}, nil
 }
 
+// collectorClusterAt returns the Envoy cluster through which Envoy exports access logs and traces to the
+// OpenTelemetry collector at host and port.
 func collectorClusterAt(host string, port uint32) *clusterv3.Cluster {
 	socket := &corev3.SocketAddress{Address: host, PortSpecifier: &corev3.SocketAddress_PortValue{PortValue: port}}
 	endpoint := &endpointv3.LbEndpoint{HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: &endpointv3.Endpoint{
@@ -114,6 +116,9 @@ func collectorClusterAt(host string, port uint32) *clusterv3.Cluster {
 	}
 }
 
+// collectorTLS returns the TLS settings for Envoy's connections to the OpenTelemetry collector. The
+// collector's certificate must be signed by a CA in caFile, and be valid for host, a DNS name or an IP
+// address.
 func collectorTLS(host, caFile string) *corev3.TransportSocket {
 	settings := upstreamTLS(&layer7.Backend{}, "h2")
 	name := &tlsv3.SubjectAltNameMatcher{SanType: tlsv3.SubjectAltNameMatcher_IP_ADDRESS, Matcher: exactMatcher(host)}
@@ -168,6 +173,8 @@ func (s *Server) awaitWork(ctx context.Context, current *session) error {
 	return current.stream.serveUntil(ctx, current.wake)
 }
 
+// apply makes an HTTP connection manager export access logs and traces to the OpenTelemetry collector, each if
+// it is enabled.
 func (c *collector) apply(hcm *hcmv3.HttpConnectionManager) {
 	if c.Logs {
 		hcm.AccessLog = append(hcm.AccessLog, c.accessLog())
@@ -188,6 +195,8 @@ func (c *collector) service() *corev3.GrpcService {
 	}
 }
 
+// accessLog returns the Envoy logger that exports a record of each request to the OpenTelemetry collector. The
+// records omit the query string.
 func (c *collector) accessLog() *accesslogv3.AccessLog {
 	text := func(value string) *otlpv1.AnyValue {
 		return &otlpv1.AnyValue{Value: &otlpv1.AnyValue_StringValue{StringValue: value}}

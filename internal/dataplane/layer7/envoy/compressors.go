@@ -38,7 +38,9 @@ func (c *compressors) setMemoryLimit(bytes float64) {
 	c.heap.setMemoryLimit(bytes)
 }
 
-// serve answers the filter of askForCompressor. Ending the stream without an answer denies the permission.
+// serve decides whether Envoy may compress one response. A compressor needs much memory, so Envoy asks first
+// (see askForCompressor). serve agrees by removing skipCompressionHeader, and reserves the memory for the
+// tenant until the response ends. If it ends the stream without an answer, the response is sent uncompressed.
 func (c *compressors) serve(stream procv3.ExternalProcessor_ProcessServer, settings string) error {
 	var r reservation
 	if err := json.Unmarshal([]byte(settings), &r); err != nil {

@@ -101,7 +101,9 @@ func latencyBuckets() string {
 	return toJSON(bounds)
 }
 
-// ReadCounters implements telemetry.CounterReader. Latencies lag behind by up to a second.
+// ReadCounters implements telemetry.CounterReader. It returns the traffic counters of the current Routes from
+// Envoy's statistics, without what an earlier Route of the same name has left there. Latencies lag behind by
+// up to a second.
 func (s *Server) ReadCounters(ctx context.Context) ([]telemetry.Sample, error) {
 	s.reading.Lock()
 	defer s.reading.Unlock()

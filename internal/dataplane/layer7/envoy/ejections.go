@@ -174,7 +174,9 @@ func (e *ejections) samples() (samples []telemetry.Sample) {
 
 var _ dataplane.EjectionReporter = (*Server)(nil)
 
-// Ejections implements dataplane.EjectionReporter. It never waits for Envoy, so it lags by a few seconds.
+// Ejections implements dataplane.EjectionReporter. It returns the targets that Envoy has stopped using because
+// their requests fail, which the proxy's monitor tracks for each pool. It never waits for Envoy, so it lags by
+// a few seconds.
 func (s *Server) Ejections() map[dataplane.PoolRef][]netip.AddrPort {
 	desired := s.refreshStatistics()
 	if desired == nil {

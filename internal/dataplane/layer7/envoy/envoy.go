@@ -342,7 +342,8 @@ func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDisco
 	return err
 }
 
-// follow applies each desired update to a session, until its stream fails.
+// follow keeps one connected Envoy process (a session) configured, until its xDS stream fails. It syncs that
+// Envoy whenever the desired configuration or the selection of Routes with live access logs changes.
 func (s *Server) follow(ctx context.Context, current *session) error {
 	retry := time.AfterFunc(pacingInterval, func() { wake.Signal(s.changed) })
 	retry.Stop()

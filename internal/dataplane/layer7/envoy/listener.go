@@ -253,6 +253,8 @@ func appendInvalid(problems []lb.Problem, route lb.ObjectRef, message string) []
 	return append(problems, lb.Problem{Object: route, Reason: "Invalid", Message: message})
 }
 
+// tableName returns the name of the Envoy route table that serves the TLS connections for h. A host has a
+// table of its own, unless it may share connections with its tenant's other hosts.
 func (l *listener) tableName(h *lb.Host) string {
 	if h.SharesConnections {
 		return l.sharedTableName(h.Tenant)

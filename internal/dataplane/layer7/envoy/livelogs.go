@@ -143,7 +143,9 @@ func (s *Server) SetLogged(routes []lb.ObjectRef, sink telemetry.LogSink) error 
 	return nil
 }
 
-// StreamAccessLogs receives the marked and the long requests of one of Envoy's workers.
+// StreamAccessLogs receives two kinds of log entries from one of Envoy's workers. Finished requests of the
+// Routes that a user is watching go to the live access logs. Reports about long-running requests and
+// connections are recorded, so that the proxy can reset the heaviest ones when memory is short.
 func (v service) StreamAccessLogs(stream logservicev3.AccessLogService_StreamAccessLogsServer) error {
 	for {
 		message := &logservicev3.StreamAccessLogsMessage{}

@@ -30,6 +30,8 @@ func UnpublishSupervisor(dir string) error {
 	return errors.Join(os.RemoveAll(filepath.Join(dir, partialSupervisorFile)), os.RemoveAll(filepath.Join(dir, supervisorFile)))
 }
 
+// copyProgram copies an executable and syncs it to disk. PublishSupervisor then renames the copy to the file
+// that Envoy's Pod mounts as its supervisor.
 func copyProgram(from, to string) error {
 	source, err := os.Open(from)
 	if err != nil {

@@ -110,6 +110,8 @@ func negatePredicate(p *xdsmatcherv3.Matcher_MatcherList_Predicate) *xdsmatcherv
 	}
 }
 
+// hasAnyStatus returns an Envoy predicate that matches a response with one of the status codes. It selects the
+// responses that a custom error page replaces.
 func hasAnyStatus(statuses []int) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	list := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{}
 	for _, status := range statuses {

@@ -7,6 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
+// applyTimeouts sets a rule's response timeout and idle timeout on its Envoy route. Routes that do not forward
+// the request, such as redirects, are left unchanged.
 func applyTimeouts(route *routev3.Route, rule *lb.Rule) {
 	action := route.GetRoute()
 	if action == nil {

@@ -109,6 +109,8 @@ func matchesWildcard(h *lb.Host) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	return matchesServerName(labels + regexp.QuoteMeta(strings.TrimPrefix(h.Name, "*")))
 }
 
+// matchesServerName returns an Envoy predicate that matches the TLS server name (SNI) against a regular
+// expression. It selects the filter chain of a wildcard host, or refuses names that no host has.
 func matchesServerName(expression string) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	regex := &xdsmatcherv3.RegexMatcher{
 		EngineType: &xdsmatcherv3.RegexMatcher_GoogleRe2{GoogleRe2: &xdsmatcherv3.RegexMatcher_GoogleRE2{}},

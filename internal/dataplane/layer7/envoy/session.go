@@ -57,6 +57,8 @@ type session struct {
 	problems  []lb.Problem
 }
 
+// newSession returns the state with which the proxy configures one Envoy process, for as long as that process
+// stays connected to the xDS stream.
 func newSession(stream *stream, admin *admin, reporting reporting) *session {
 	return &session{
 		stream:       stream,
@@ -478,7 +480,8 @@ func (s *session) awaitListening(ctx context.Context) error {
 	}
 }
 
-// collectProblems returns at most one problem for each listener and each Route.
+// collectProblems returns what Envoy does not serve after a sync, such as rejected or delayed listeners and
+// rejected backends. It returns at most one problem for each listener and each Route.
 func (s *session) collectProblems(c *layer7.Config) (problems []lb.Problem) {
 	reported := map[lb.ObjectRef]bool{}
 	report := func(p lb.Problem) {

@@ -132,7 +132,7 @@ func (s *stream) settle(ctx context.Context, conditions ...func() bool) error {
 	return nil
 }
 
-// step waits for one request and handles it, unless wake is signaled first.
+// step waits for one xDS request from Envoy and handles it, unless wake is signaled first.
 func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, err error) {
 	select {
 	case request, ok := <-s.requests:
@@ -155,7 +155,9 @@ func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, er
 	}
 }
 
-// handle processes a request, which can answer a response and change subscriptions at the same time.
+// handle processes an xDS request from Envoy for one type of resource. The same request can accept or reject
+// an earlier response, and change subscriptions. handle records which resources Envoy holds or has rejected,
+// and sends the newly subscribed ones unless c is manual.
 func (s *stream) handle(c *collection, request *discoveryv3.DeltaDiscoveryRequest) {
 	for _, r := range s.unanswered[request.ResponseNonce] {
 		if request.ErrorDetail == nil {

@@ -19,7 +19,9 @@ map "" $public_port { default ""; }
 proxy_set_header Host $routed_host;
 `
 
-// headerDirectives returns the settings for Host and lb.ProxyHeaders. Each server sets $public_port.
+// headerDirectives returns the nginx directives that set Host and the headers that backends trust
+// (lb.ProxyHeaders). They also remove the headers' aliases, so that clients cannot forge them. Each server
+// block must set $public_port.
 func headerDirectives() string {
 	values := map[lb.HeaderValue]string{
 		lb.ValueClientAddress:    "$remote_addr",

@@ -139,7 +139,8 @@ func (*Server) Features() lb.Features {
 // Changed implements layer7.Server.
 func (s *Server) Changed() <-chan struct{} { return s.changed }
 
-// Apply implements layer7.Server.
+// Apply implements layer7.Server. It starts or reloads nginx with c. A failed reload of an nginx that has been
+// serving is an error. If nginx does not start at all, each listener gets a problem instead.
 func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
@@ -200,7 +201,8 @@ func (s *Server) hostVersions(c *layer7.Config) (all map[hostVersion]bool, unche
 	return all, unchecked
 }
 
-// load makes nginx serve c, without the hosts that it rejects.
+// load makes nginx serve c, without the hosts that it rejects. One such host, for example with a weak key,
+// would fail the whole configuration, so load finds those hosts and omits them until they change.
 func (s *Server) load(ctx context.Context, c *layer7.Config) (*file, error) {
 	hosts, suspects := s.hostVersions(c)
 	maps.DeleteFunc(s.rejected, func(v hostVersion, _ string) bool { return !hosts[v] })
@@ -299,7 +301,9 @@ func (s *Server) arguments(config string) []string {
 	return []string{"-p", s.dir.Name(), "-e", "stderr", "-c", s.path(config)}
 }
 
-// activate makes nginx serve the candidate file, which is f. It must differ from the loaded one.
+// activate starts or reloads nginx with f, which test has written as the candidate file, and which must differ
+// from the loaded one. A reload gives no result, so activate waits for an answer on a socket that only f
+// defines. It then deletes the key files that are no longer used.
 func (s *Server) activate(ctx context.Context, f *file) error {
 	if err := os.Rename(s.path(candidateFile), s.path(configFile)); err != nil {
 		return err

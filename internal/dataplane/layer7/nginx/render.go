@@ -93,7 +93,9 @@ type renderer struct {
 	reported    map[lb.ObjectRef]bool
 }
 
-// render returns the configuration for c. Omitted hosts keep their name, but serve nothing.
+// render returns the nginx configuration for c. omitted holds the hosts that nginx could not load, which keep
+// their name but serve nothing. The last server block listens on a socket that is named after the file's hash,
+// by which activate sees that nginx has loaded this version.
 func (s *Server) render(c *layer7.Config, omitted map[hostVersion]string) *file {
 	r := &renderer{
 		file:   &file{keys: map[string][]byte{}, addresses: map[netip.AddrPort]bool{}},
@@ -206,7 +208,9 @@ func (r *renderer) rejectHost(h *lb.Host, cause string) {
 // connectedHostVariable names the variable with the index of the host that the server name selects.
 func connectedHostVariable(l *layer7.Listener) string { return "sni_" + hash([]byte(l.Bind.String())) }
 
-// server writes the block for a host, which has the given index in the result of servableHosts.
+// server writes the nginx server block for a host. index is its position in the result of servableHosts, where
+// 0 is the default host. With TLS, a request gets status 421 if its connection's server name (SNI) selected
+// another host.
 func (r *renderer) server(l *layer7.Listener, index int, h *lb.Host) {
 	r.line("server {")
 	options := ""
@@ -306,6 +310,8 @@ func (r *renderer) rules(h *lb.Host) {
 	}
 }
 
+// pathPattern returns the regular expression of the nginx location for a rule's exact or prefix path. A prefix
+// matches only whole segments, so /app does not match /apple.
 func pathPattern(rule *lb.Rule) string {
 	// nginx matches the decoded path.
 	path, err := url.PathUnescape(rule.Path)
@@ -343,6 +349,8 @@ func (r *renderer) forward(rule *lb.Rule, b *layer7.Backend) {
 	r.line("proxy_pass %s://%s;", scheme, name)
 }
 
+// upstream returns the nginx upstream block that lists a backend's endpoints and keeps connections to them
+// open for reuse.
 func upstream(name string, b *layer7.Backend) string {
 	text := fmt.Appendf(nil, "upstream %s {\n", name)
 	for _, e := range b.Endpoints {

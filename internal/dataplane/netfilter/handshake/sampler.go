@@ -178,6 +178,8 @@ func (s *Sampler) resultFromConntrack(c *nl.Conn, f *Family, of flow) (result, e
 	return completed, err
 }
 
+// contains reports whether a sampled TCP handshake is in one of the nftables sets in which the rules record
+// its progress. The Sampler derives from this whether the handshake completed.
 func (s *Sampler) contains(c *nl.Conn, set *nft.Set, f flow) (bool, error) {
 	key := nft.AppendPort(f.port.Addr().AsSlice(), f.port.Port())
 	key = nft.AppendPort(append(key, f.client.Addr().AsSlice()...), f.client.Port())

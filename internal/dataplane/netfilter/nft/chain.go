@@ -83,6 +83,8 @@ func (t Table) chainAttrs(name string) (a nl.Attrs) {
 	return a
 }
 
+// addChain adds the creation of an empty chain to the batch. A chain with a Kind is attached to a kernel hook,
+// and accepts packets by default.
 func (t Table) addChain(b *nl.Batch, c Chain) {
 	const policyAccept = 1
 	a := t.chainAttrs(c.Name)
@@ -127,6 +129,8 @@ type rawExpr struct {
 	attrs    nl.Attrs
 }
 
+// marshal encodes one expression of a rule for netlink. It also handles rawExpr, which stands for the
+// expressions that package expr cannot encode.
 func (t Table) marshal(e expr.Any) ([]byte, error) {
 	raw, ok := e.(rawExpr)
 	if !ok {

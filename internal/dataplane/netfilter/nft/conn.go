@@ -22,6 +22,8 @@ type Conn struct {
 // ConnOf returns a Conn that uses an open socket.
 func ConnOf(socket *nl.Conn) *Conn { return &Conn{socket: socket} }
 
+// connect opens the netlink socket on first use. With NeedsLargeBatches, it fails if the socket's buffers
+// cannot be enlarged, as in a user namespace.
 func (c *Conn) connect() (err error) {
 	switch {
 	case c.socket != nil:
@@ -67,6 +69,8 @@ func (c *Conn) get(kind uint16, family uint8, request nl.Attrs) (reply nl.Attrs,
 	return reply, err
 }
 
+// dump lists the kernel's nftables objects of one kind, and calls visit for each reply. A concurrent change,
+// even to another program's table, can make the kernel skip entries. dump does not treat that as an error.
 func (c *Conn) dump(kind uint16, family uint8, filter nl.Attrs, visit func(family uint8, a nl.Attrs)) error {
 	if err := c.connect(); err != nil {
 		return err

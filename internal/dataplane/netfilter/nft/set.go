@@ -136,6 +136,8 @@ func (t Table) AddSet(b *nl.Batch, s *Set) {
 	b.Add(unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, t.Family, a)
 }
 
+// appendDescription adds the set's maximum size and, for a set of ranges, the lengths of its key's fields to
+// the netlink message that creates the set.
 func (s *Set) appendDescription(a *nl.Attrs) {
 	if s.Interval == nil && s.Size == 0 {
 		return
@@ -205,7 +207,9 @@ func (t Table) FlushSet(b *nl.Batch, s *Set) {
 	b.Add(unix.NFT_MSG_DELSETELEM, 0, t.Family, t.elementListAttrs(s))
 }
 
-// writeElements splits the elements across messages, to stay within the size limit of an attribute.
+// writeElements adds messages to the batch that add or delete elements of s, depending on kind. It splits the
+// elements across messages, to stay within the size limit of an attribute. The returned positions let a caller
+// find the element to which an nl.BatchError refers.
 func (t Table) writeElements(b *nl.Batch, kind, flags uint16, s *Set, elements []Element) []Position {
 	positions := make([]Position, 0, len(elements))
 	for len(elements) > 0 {

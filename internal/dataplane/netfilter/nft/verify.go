@@ -59,6 +59,9 @@ func (v *Verifier) VerifyRules() error {
 	return v.Verify(func() map[*Set][]Element { return nil })
 }
 
+// verify checks whether another program has changed the table's rules or elements. It skips each check if the
+// generation, the kernel's change counter for the whole ruleset, is the same as when that check last passed.
+// After it has read large sets, it also skips the elements for some calls (pause), to limit the cost.
 func (v *Verifier) verify(expected func() map[*Set][]Element) error {
 	if err := v.conn.connect(); err != nil {
 		return err
@@ -115,7 +118,9 @@ func (v *Verifier) verifyRules() error {
 	return nil
 }
 
-// readChain returns the hook and the rules of a chain, without the counters in its rules.
+// readChain returns the hook and the rules of a chain, without the counters in its rules. verifyRules compares
+// the result with an earlier one to detect changes by other programs. Counters are left out because traffic
+// changes them.
 func (v *Verifier) readChain(c Chain) ([]byte, error) {
 	chain, err := v.conn.get(unix.NFT_MSG_GETCHAIN, v.table.Family, v.table.chainAttrs(c.Name))
 	if err != nil {

@@ -64,6 +64,8 @@ func open(family int) (*Conn, error) {
 	return c, nil
 }
 
+// prepare binds a new netlink socket, and limits the wait for replies. It asks the kernel for detailed errors
+// that do not repeat the whole request.
 func (c *Conn) prepare() error {
 	if err := unix.Bind(c.fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err

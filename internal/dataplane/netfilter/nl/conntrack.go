@@ -39,6 +39,8 @@ type TCPEntry struct {
 }
 
 // TCPEntry looks up a connection in the default conntrack zone. It returns unix.ENOENT if there is none.
+// client and server are the connection's original addresses. The handshake sampler uses the entry to tell
+// whether a client's TCP handshake completed.
 func (c *Conn) TCPEntry(client, server netip.AddrPort) (entry TCPEntry, err error) {
 	const (
 		messageGet                              = 1

@@ -209,7 +209,9 @@ func (b *Backend) allNamespaces(ctx context.Context, o client.Object) []reconcil
 	return requests
 }
 
-// Reconcile writes the objects of one namespace. The request has no name.
+// Reconcile configures Contour for all Routes of one namespace, and publishes the results for the Routes'
+// status. It handles them together because Routes can share a hostname, for which Contour accepts only one
+// HTTPProxy. The request has no name.
 func (b *Backend) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	b.track(req.Namespace) // Track before reading, so that no change is missed.
 	in, err := b.read(ctx, req.Namespace)

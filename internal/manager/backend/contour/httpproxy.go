@@ -94,7 +94,8 @@ func conditions(r *lb.Rule) []condition {
 	return []condition{{"exact", r.Path}, {"prefix", r.Path + "/"}}
 }
 
-// action returns an HTTPProxy route without conditions.
+// action returns the part of a Contour HTTPProxy route that says what to do with a rule's requests: redirect
+// to HTTPS, answer 503 or forward, and which clients are allowed. The caller adds the match conditions.
 func action(r *lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) fields {
 	route := fields{"permitInsecure": !r.RedirectToHTTPS || !terminatesTLS}
 	switch {

@@ -102,7 +102,8 @@ func (b *Backend) apply(ctx context.Context, o *unstructured.Unstructured) error
 	return nil
 }
 
-// listObjects returns this backend's objects in a namespace, except Secrets, by objectKey.
+// listObjects returns this backend's objects in a namespace, except Secrets, by objectKey. syncObjects
+// compares them with the desired ones, and deletes those that are no longer needed.
 func (b *Backend) listObjects(ctx context.Context, namespace string) (map[string]*unstructured.Unstructured, error) {
 	httpProxies := &unstructured.UnstructuredList{}
 	httpProxies.SetGroupVersionKind(httpProxyKind.GroupVersion().WithKind("HTTPProxyList"))

@@ -120,7 +120,9 @@ func (p *plan) admitRoutes(class *v1alpha1.LoadBalancerClass) *budget.Admission 
 	return admission
 }
 
-// addClass adds the objects and results for the Routes of one class.
+// addClass plans the Contour objects for the namespace's Routes of one class: a Service and an EndpointSlice
+// per backend, and an HTTPProxy per hostname, which can merge several Routes. It also starts each Route's
+// result, from which its status is written.
 func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	var models []*lb.Route
 	routesByHost := map[string][]*v1alpha1.Route{}
@@ -242,7 +244,8 @@ func coversAny(host string, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return lb.HostCovers(host, lb.OneLabel, name) })
 }
 
-// addBackend adds a headless Service and its EndpointSlice.
+// addBackend plans a headless Service and an EndpointSlice with the targets of a Route's backend. An HTTPProxy
+// forwards to Services, so this is how Contour in the hub reaches the tenant's targets.
 func (p *plan) addBackend(route *v1alpha1.Route, b v1alpha1.RouteBackend) {
 	name := serviceName(translate.RoutePool(route, b.Name))
 	spec := fields{

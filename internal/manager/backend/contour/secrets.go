@@ -75,6 +75,8 @@ func (b *Backend) markSecretsStale(namespace string) {
 	}
 }
 
+// secretFor returns the TLS Secret with a copy of a RouteCertificate, to which Contour's HTTPProxies refer.
+// The RouteCertificate owns the Secret, so both are deleted together.
 func secretFor(c *v1alpha1.RouteCertificate) *unstructured.Unstructured {
 	content := fields{
 		"type": string(corev1.SecretTypeTLS),

@@ -60,6 +60,8 @@ func statusOf(proxy *unstructured.Unstructured, now time.Time) backend.RouteStat
 	return out
 }
 
+// addresses returns the IP addresses or hostnames at which Contour says that it serves the HTTPProxy, for the
+// Route's status.
 func (s *httpProxyStatus) addresses() []string {
 	var addresses []string
 	for _, ingress := range s.LoadBalancer.Ingress {

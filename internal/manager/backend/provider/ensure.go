@@ -331,7 +331,8 @@ func (k *Backend) getTemplate(ctx context.Context, ref *clusterv1.ObjectReferenc
 	return o, t, err
 }
 
-// cloneTemplate builds the provider object for l from a template.
+// cloneTemplate builds the provider object for l from the class's infrastructureTemplate. The provider's own
+// controller then manages an external load balancer for that object.
 func cloneTemplate(l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVersionKind, from *unstructured.Unstructured) *unstructured.Unstructured {
 	part := func(path ...string) map[string]any {
 		// Treat malformed fields as absent. The template's CRD validates them.

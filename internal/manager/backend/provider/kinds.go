@@ -93,7 +93,9 @@ func newBlocker(reason, format string, args ...any) *blocker {
 	return &blocker{reason: reason, message: fmt.Sprintf(format, args...), requeueAfter: retryInterval}
 }
 
-// ensureWatch starts watching a kind if necessary, and returns the watched version.
+// ensureWatch starts watching a kind of provider object if necessary, and returns the watched version.
+// Providers bring their own CRDs, so the kinds are not known at startup. If the kind cannot be watched yet,
+// for example because its CRD is missing, the blocker says why and when to retry.
 func (k *Backend) ensureWatch(ctx context.Context, ref schema.GroupKind) (schema.GroupVersionKind, *blocker, error) {
 	k.mu.Lock()
 	f := k.kinds[ref]

@@ -144,7 +144,9 @@ func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
 // missing falls back to this backend anyway, so it keeps its address without a claim.
 func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
 
-// Ensure allocates addresses and reports whether the proxies serve them.
+// Ensure allocates addresses and reports whether the proxies serve them. While the proxies are still applying
+// a change, it briefly leaves the status unchanged. They usually finish within that delay, which saves a
+// write.
 func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
 	f, ref := evaluation{Request: *req}, req.Ref()
 	if err := b.allocate(ctx, &f); err != nil {

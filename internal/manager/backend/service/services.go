@@ -218,7 +218,9 @@ func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, ha
 	return next, nil, nil
 }
 
-// create creates the Service if the Tenant's quota allows it.
+// create creates the Service in the hub that implements a LoadBalancer, if the Tenant's quota allows it. If a
+// Service with that name exists, create uses it only if it belongs to this LoadBalancer. The blocker says why
+// the LoadBalancer cannot be served.
 func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.Service, *blocker, error) {
 	if t := s.admit(ref, w); t != nil {
 		return nil, t, nil

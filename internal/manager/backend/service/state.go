@@ -13,7 +13,8 @@ import (
 // status.
 const maxAddresses = 8
 
-// stateOf returns the addresses and port errors of a Service.
+// stateOf returns the addresses and port errors of the hub's Service that implements a LoadBalancer, for that
+// LoadBalancer's status.
 func stateOf(s *corev1.Service) backend.ResourceState {
 	var out backend.ResourceState
 	if s.Spec.Type == corev1.ServiceTypeClusterIP {

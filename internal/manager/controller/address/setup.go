@@ -16,7 +16,8 @@ import (
 // the API server.
 const workers = 32
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that releases Addresses, and its watches, to m. An Address is orphaned
+// if its LoadBalancer is missing.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController("address", r, workers,
 		m.Kind(&v1alpha1.AddressPool{}, func(_ context.Context, o client.Object) []reconcile.Request {

@@ -132,7 +132,9 @@ func (r *Reconciler) leasesChanged(proxyPool string) {
 	}
 }
 
-// Reconcile writes one pool's status.
+// Reconcile writes an AddressPool's status: its address counts, DHCP leases, reservations and conditions. It
+// also expires reservations, and manages the finalizer that blocks the pool's deletion while addresses are in
+// use.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	p := &v1alpha1.AddressPool{}
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {

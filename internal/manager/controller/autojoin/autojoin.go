@@ -79,7 +79,9 @@ type installation struct {
 	drainsTunnel bool
 }
 
-// Setup adds the controller to m. It starts when Cluster API is installed.
+// Setup adds the controller that joins Cluster API Clusters with the label fairlead.dev/join=true to the hub,
+// by creating a Tenant and installing the agent. It starts when Cluster API is installed, and is disabled if
+// o.Server is empty.
 func Setup(m *setup.Manager, o Options) error {
 	if o.Server == "" {
 		return nil
@@ -179,7 +181,8 @@ func (r *reconciler) reportLeftoverTenant(ctx context.Context, cluster client.Ob
 	return reconcile.Result{RequeueAfter: reminderInterval}, nil
 }
 
-// sync joins a Cluster, or deletes its Tenant if the Cluster is being deleted.
+// sync joins a Cluster API Cluster to the hub as a tenant, so that no administrator has to run kubectl
+// fairlead join for it. If the Cluster is being deleted, sync deletes its Tenant instead.
 func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructured) error {
 	agent := installation{
 		tenant:  tenantName(client.ObjectKeyFromObject(cluster)),

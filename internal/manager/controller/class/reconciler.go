@@ -32,7 +32,9 @@ type Reconciler struct {
 	Allocator *allocator.Allocator
 }
 
-// Reconcile writes one class's status.
+// Reconcile reports in a LoadBalancerClass's status whether it is valid and its AddressPools exist. It also
+// holds a finalizer on the class while it is in use, because its load balancers would stop serving without
+// it.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	class := &v1alpha1.LoadBalancerClass{}
 	if err := r.Client.Get(ctx, req.NamespacedName, class); err != nil {

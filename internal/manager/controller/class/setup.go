@@ -26,7 +26,8 @@ func classNameOf(o client.Object) string {
 	return o.(*clusterv1.LoadBalancer).Spec.ClassName
 }
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that validates LoadBalancerClasses to m. It also watches LoadBalancers
+// and Routes, because a class cannot be deleted while they use it.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	keys := func(o client.Object) []string { return []string{classNameOf(o)} }
 	for _, kind := range []client.Object{&clusterv1.LoadBalancer{}, &v1alpha1.Route{}} {

@@ -106,7 +106,9 @@ func (p *planner) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 	return p.syncCertificate(ctx, zone, record)
 }
 
-// allowedClaims returns the claims on a DNSRecord that zone allows, and reports the others in events.
+// allowedClaims returns the candidates for the DNSRecord with the given name. A claim is the request of a
+// LoadBalancer or Route to publish a hostname. If zone does not allow the object's namespace to use that
+// hostname, the claim is omitted and the object gets a warning event.
 func (p *planner) allowedClaims(ctx context.Context, zone *v1alpha1.DNSZone, name string) (out []claim, err error) {
 	if zone == nil {
 		return nil, nil

@@ -22,6 +22,8 @@ type zoneProtector struct {
 	client client.Client
 }
 
+// setupZoneProtector adds the controller that delays the deletion of a DNSZone while it has DNSRecords.
+// Removing those records from the DNS server needs the zone's server address and credentials.
 func setupZoneProtector(m *setup.Manager) error {
 	zoneName := func(record client.Object) []string { return []string{record.(*v1alpha1.DNSRecord).Spec.ZoneName} }
 	if err := m.GetFieldIndexer().IndexField(context.Background(), &v1alpha1.DNSRecord{}, byZone, zoneName); err != nil {

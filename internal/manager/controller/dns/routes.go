@@ -31,7 +31,9 @@ type routeReporter struct {
 	client client.Client
 }
 
-// setupRouteReporter adds the controller for the DNSFailed condition and its watches to m.
+// setupRouteReporter adds the controller that tells users, in a Route's DNSFailed condition, why its
+// hostnames are not published in DNS. That also depends on DNSZones, DNSRecords, classes and the hostnames of
+// other Tenants, so it watches those too.
 func setupRouteReporter(m *setup.Manager) error {
 	routes := func(ctx context.Context, options ...client.ListOption) (out []reconcile.Request) {
 		for _, o := range list(ctx, m, &v1alpha1.RouteList{}, options...) {
@@ -76,7 +78,8 @@ func setupRouteReporter(m *setup.Manager) error {
 	)
 }
 
-// Reconcile sets or removes the DNSFailed condition of one Route.
+// Reconcile sets the DNSFailed condition of a Route if the hub does not publish one of its hostnames in DNS,
+// and otherwise removes it. The agent passes the condition on to its users.
 func (r *routeReporter) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	route := &v1alpha1.Route{}
 	if err := r.client.Get(ctx, req.NamespacedName, route, client.UnsafeDisableDeepCopy); err != nil {
@@ -168,7 +171,9 @@ type nameOwners struct {
 	generatedDomains []string
 }
 
-// readOwners reads the Tenant, delegations and generated domains that apply to the claims of one Route.
+// readOwners reads what decides whether a Route may use its hostnames: its Tenant, the assignments of those
+// names to Tenants (delegations), and the domains in which Fairlead generates names. problemOf uses the
+// result to explain why a hostname is not published in DNS.
 func (r *routeReporter) readOwners(ctx context.Context, namespace string, claims []claim) (nameOwners, error) {
 	classes := &v1alpha1.LoadBalancerClassList{}
 	classesErr := r.client.List(ctx, classes, client.UnsafeDisableDeepCopy)

@@ -49,7 +49,9 @@ type Controllers struct {
 	Metrics  prometheus.Registerer
 }
 
-// SetupWithManager adds the controllers and their watches to m.
+// SetupWithManager adds the controllers that publish the hostnames of LoadBalancers and Routes in DNS. The
+// planner writes a DNSRecord for each name, and package controller sends it to the DNS server. The others
+// check that endpoint names resolve, report failures on Routes, and keep a DNSZone while it has records.
 func (c Controllers) SetupWithManager(m *setup.Manager) error {
 	for _, kind := range []client.Object{&clusterv1.LoadBalancer{}, &v1alpha1.Route{}} {
 		if err := m.GetFieldIndexer().IndexField(context.Background(), kind, byRecord, func(o client.Object) (names []string) {
@@ -178,7 +180,8 @@ func publisher(ctx context.Context, m *setup.Manager, z *v1alpha1.DNSZoneSpec) (
 	return p, err
 }
 
-// readCredential returns the value of a Secret's key, without a final line break.
+// readCredential returns the API key, TSIG key or password with which the manager updates a DNSZone's server.
+// It reads the value from a Secret in the system namespace, and removes final line breaks.
 func readCredential(ctx context.Context, c client.Reader, ref v1alpha1.SecretKeyReference) (string, error) {
 	key := client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: ref.Name}
 	secret := &corev1.Secret{}

@@ -47,7 +47,9 @@ type endpointsReconciler struct {
 	members map[string]*member
 }
 
-// SetupEndpoints adds the controller for the EndpointSlices to m.
+// SetupEndpoints adds the controller that chooses the proxies to which external load balancers, such as a
+// cloud's, send traffic. Each such load balancer is a Service in the hub, and the controller lists the
+// proxies in its EndpointSlices. All events map to one request, which updates all of them.
 func SetupEndpoints(ctx context.Context, m *setup.Manager, tracker *proxytracker.Tracker) error {
 	if err := m.GetFieldIndexer().IndexField(ctx, &v1alpha1.Address{}, endpointsIndex, endpointsIndexKeys); err != nil {
 		return fmt.Errorf("indexing addresses by Service: %w", err)
@@ -112,7 +114,9 @@ type servedService struct {
 	address netip.Addr
 }
 
-// Reconcile updates all EndpointSlices and Proxies.
+// Reconcile chooses the proxies that receive traffic from external load balancers, such as a cloud's, and
+// lists them in the EndpointSlices of those load balancers' Services. It records the choice in an annotation
+// on each Proxy, and polls while a proxy is joining or leaving.
 func (r *endpointsReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	pools, err := r.readPools(ctx)
 	if err != nil {
@@ -316,7 +320,9 @@ func (r *endpointsReconciler) removeOutdone(want, current *discoveryv1.EndpointS
 	}
 }
 
-// writeSlice creates or updates the EndpointSlice of a Service for one IP family.
+// writeSlice creates or updates the EndpointSlice of a Service for one IP family. The Service stands for an
+// external load balancer, such as a cloud's, and its endpoints are the proxies (members) to which that load
+// balancer sends traffic.
 func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedService, family corev1.IPFamily, members []*member) error {
 	want := newEndpointSlice(service.Service, family, members)
 	current := &discoveryv1.EndpointSlice{}

@@ -53,6 +53,8 @@ func (r *Reconciler) Release(ctx context.Context, a *v1alpha1.Address) (bool, er
 	return false, nil
 }
 
+// deleteService deletes the hub Service that requests an external load balancer, such as a cloud's, for an
+// address. The deletion fails if the Service has changed or was recreated since the caller read it.
 func (r *Reconciler) deleteService(ctx context.Context, service *corev1.Service) error {
 	if service.DeletionTimestamp != nil {
 		return nil

@@ -122,6 +122,8 @@ func desiredService(have *corev1.Service, d *demand, record serviceRecord) *core
 	return service
 }
 
+// servicePorts returns the ports that an external load balancer's Service already has, by protocol and
+// number. It returns nil if the Service does not exist.
 func servicePorts(service *corev1.Service) map[ipam.Port]corev1.ServicePort {
 	if service == nil {
 		return nil

@@ -68,6 +68,8 @@ func requestsForService(_ context.Context, service client.Object) []reconcile.Re
 	return nil
 }
 
+// requestsForPool maps a changed AddressPool to a request for each of its addresses that has an external load
+// balancer, so that their Services follow the pool's settings.
 func (r *Reconciler) requestsForPool(_ context.Context, pool client.Object) (requests []reconcile.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

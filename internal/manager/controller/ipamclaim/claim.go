@@ -125,6 +125,9 @@ func freeName(pool *v1alpha1.AddressPool, family ipam.Family, taken sets.Set[str
 	}
 }
 
+// newClaim returns a Cluster API IPAddressClaim, which asks an IPAM provider for one address for an
+// AddressPool with spec.ipam. It has labels instead of an owner reference, because the garbage collector
+// could otherwise delete it while its address is in use.
 func newClaim(version schema.GroupVersion, pool *v1alpha1.AddressPool, family ipam.Family, name string) *unstructured.Unstructured {
 	ref := poolRefFor(pool.Spec.IPAM, family)
 	object := &unstructured.Unstructured{Object: map[string]any{

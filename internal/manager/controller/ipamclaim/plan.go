@@ -149,7 +149,8 @@ func (p *plan) report(family ipam.Family, problem *diagnostic.Problem) {
 	}
 }
 
-// problemOf says why a claim has no usable address. It returns nil if an answer can still be expected.
+// problemOf says why an IPAddressClaim, which asks an IPAM provider for an address, has no usable address. It
+// returns nil if an answer can still be expected.
 func (s snapshot) problemOf(c claim, collision ipam.Collision) *diagnostic.Problem {
 	name := s.describe(c)
 	pool := c.poolRef.Kind + " " + c.poolRef.Name

@@ -80,7 +80,9 @@ func (r *Reconciler) Changed(pool string) {
 	}
 }
 
-// Reconcile creates and deletes the claims of one pool, and passes their state to the allocator.
+// Reconcile supplies an AddressPool that has spec.ipam with addresses from a Cluster API IPAM provider. It
+// creates an IPAddressClaim for each address that LoadBalancers wait for, passes the answers and problems to
+// the allocator, and deletes the claims that are no longer needed.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	pool := &v1alpha1.AddressPool{}
 	err := r.Client.Get(ctx, req.NamespacedName, pool)

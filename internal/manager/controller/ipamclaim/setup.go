@@ -28,7 +28,9 @@ type watches struct {
 	started sets.Set[schema.GroupVersionKind]
 }
 
-// start starts the informers that are not running yet, and returns the API version that they use.
+// start starts the informers for Cluster API's IPAddressClaims and IPAddresses unless they are running, and
+// returns the API version that they use. They start on demand, because only AddressPools with spec.ipam need
+// them and their CRDs may not be installed.
 func (w *watches) start(ctx context.Context) (schema.GroupVersion, error) {
 	version, err := w.servedVersion()
 	if err != nil {

@@ -32,7 +32,9 @@ const (
 // Reconciler reconciles the RoleBinding of the namespace that a request names.
 type Reconciler struct{ Client client.Client }
 
-// Reconcile implements reconcile.Reconciler.
+// Reconcile updates the RoleBinding that lets proxies read the RouteCertificates of one hub namespace. It
+// lists only the proxies whose pool may serve that namespace's Routes, so that a proxy cannot read the TLS
+// keys and password hashes of other pools.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	namespace := setup.Metadata(kube.NamespaceKind)
 	if err := r.Client.Get(ctx, req.NamespacedName, namespace); err != nil {
@@ -87,6 +89,8 @@ func (r *Reconciler) poolsOf(ctx context.Context, namespace string) (sets.Set[st
 	return pools, nil
 }
 
+// routeClasses returns the classes that a namespace's Routes name. If the namespace has no Tenant, or its
+// Tenant is being deleted, only the proxies of these classes may read its RouteCertificates.
 func (r *Reconciler) routeClasses(ctx context.Context, namespace string) (sets.Set[string], error) {
 	routes := &v1alpha1.RouteList{}
 	if err := r.Client.List(ctx, routes, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -157,6 +161,8 @@ func (r *Reconciler) create(ctx context.Context, binding *rbacv1.RoleBinding) er
 	return err
 }
 
+// newBinding returns the RoleBinding that lets the given proxies read the RouteCertificates of a namespace,
+// which hold TLS keys and password hashes.
 func newBinding(namespace string, subjects []rbacv1.Subject) *rbacv1.RoleBinding {
 	return &rbacv1.RoleBinding{
 		ObjectMeta: metav1.ObjectMeta{

@@ -14,7 +14,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that decides which proxies may read the RouteCertificates of each hub
+// namespace. A request names a namespace, and a change to a class or to a proxy's identity affects all of
+// them.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	ownNamespace := func(_ context.Context, o client.Object) []reconcile.Request {
 		return []reconcile.Request{setup.Request("", o.GetNamespace())}

@@ -24,7 +24,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// inputs reads the LoadBalancer's class, Tenant and namespace from the cache.
+// inputs reads the LoadBalancer's class, Tenant and namespace from the cache. The result is the request for
+// the LoadBalancer's backend. A missing class or Tenant is left nil, and is not an error.
 func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*backend.Request, error) {
 	in, namespace := &backend.Request{LoadBalancer: l}, setup.Metadata(kube.NamespaceKind)
 	var err error
@@ -68,7 +69,9 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 	return in, nil
 }
 
-// resolveTargets sets in.Selection from the TargetGroups that the LoadBalancer selects.
+// resolveTargets sets in.Selection from the TargetGroups that the LoadBalancer selects. That tells the
+// backend which groups the LoadBalancer uses, and whether they have no serving target or only rejected ones.
+// It does not resolve DNS names.
 func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) error {
 	l := in.LoadBalancer
 	selector, err := translate.Selector(l)

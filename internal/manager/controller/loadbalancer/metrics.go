@@ -53,6 +53,7 @@ func (m *Metrics) state(r ipam.Ref, reason string) {
 	m.loadBalancers.WithLabelValues(reason).Inc()
 }
 
+// forget stops counting a deleted LoadBalancer in the gauge of LoadBalancers by state. m can be nil.
 func (m *Metrics) forget(r ipam.Ref) {
 	if m == nil {
 		return

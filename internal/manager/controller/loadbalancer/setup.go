@@ -23,7 +23,8 @@ const Name = "loadbalancer"
 // workers is high because a reconcile mostly waits for the API server.
 const workers = 32
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that passes each LoadBalancer to its backend and writes its status.
+// Backends can add their own watches to the controller.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	ofClass := func(ctx context.Context, class client.Object) []reconcile.Request {
 		return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool {

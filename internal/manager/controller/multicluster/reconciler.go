@@ -44,7 +44,9 @@ type Reconciler struct {
 	Client client.Client
 }
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller for MultiClusterServices, which serve one address or set of hostnames
+// from several tenant clusters. A change to a generated object reconciles its MultiClusterService, and a
+// change in a tenant's namespace reconciles those that have the tenant as a member.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	affected := func(ctx context.Context, o client.Object) (out []reconcile.Request) {
 		if name := o.GetLabels()[v1alpha1.LabelMultiClusterService]; name != "" && o.GetNamespace() == v1alpha1.SystemNamespace {
@@ -99,7 +101,9 @@ func servicesOfTenant(m *setup.Manager) handler.MapFunc {
 	}
 }
 
-// Reconcile writes the objects and the status of one MultiClusterService.
+// Reconcile lets the member clusters of a MultiClusterService share one address or set of hostnames. It
+// writes a LoadBalancer or Route with weighted backends and copies of the members' TargetGroups to the system
+// namespace, and then updates the status.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	s := &v1alpha1.MultiClusterService{}
 	if err := r.Client.Get(ctx, req.NamespacedName, s); err != nil || s.DeletionTimestamp != nil {

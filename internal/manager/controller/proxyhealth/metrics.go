@@ -33,7 +33,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// faultOf returns the reason for a proxy's fault, or "". Proxies export announcement problems themselves.
+// faultOf returns the reason label for the metric that exports a proxy's fault, or "" if it has none. The
+// manager exports it because an unreachable proxy cannot. Announcement problems are omitted, because proxies
+// export those themselves.
 func faultOf(p *proxystate.Proxy, pool []*proxystate.Proxy) string {
 	switch {
 	case p.Fenced:

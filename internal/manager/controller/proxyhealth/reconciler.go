@@ -54,7 +54,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController("proxyhealth", r, 1, m.Kind(&v1alpha1.Proxy{}, nil, setup.ContentChanged), m.Barrier(r.queue, nil))
 }
 
-// Reconcile marks the status of a Proxy as unknown if its Lease has expired.
+// Reconcile marks the status of a Proxy as unknown if its Lease has expired. An unreachable proxy cannot
+// update its own status, which would otherwise keep saying that it is ready.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	p := &v1alpha1.Proxy{}
 	if err := r.client.Get(ctx, req.NamespacedName, p); err != nil {

@@ -24,6 +24,8 @@ type objects struct {
 	proxyPools   v1alpha1.ProxyPoolList
 }
 
+// readObjects reads the hub objects that decide which Nodes run a proxy when --max-proxy-nodes limits their
+// number.
 func readObjects(ctx context.Context, reader client.Reader) (*objects, error) {
 	o := &objects{nodes: map[string]*corev1.Node{}}
 	nodes := &corev1.NodeList{}

@@ -31,7 +31,9 @@ type reconciler struct {
 	deadlines map[string]time.Time
 }
 
-// Reconcile updates the labels of all Nodes for the requested DaemonSet.
+// Reconcile limits the number of hub Nodes on which the DaemonSet runs proxies, so that a large hub does not
+// need one on every Node. It labels Nodes as active, draining or standby, and the DaemonSet's affinity
+// excludes those on standby. It removes the labels when the DaemonSet is deleted.
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	hub, err := readObjects(ctx, r.client)
 	if err != nil {
@@ -120,6 +122,8 @@ func (r *reconciler) apply(ctx context.Context, node *corev1.Node, change placem
 	return nil
 }
 
+// eventReason returns the reason of the event that a Node gets when the manager changes whether it runs a
+// proxy.
 func eventReason(state placement.State) string {
 	switch state {
 	case placement.Draining:

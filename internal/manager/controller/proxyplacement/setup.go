@@ -29,7 +29,8 @@ type Options struct {
 	MaxNodes int
 }
 
-// Setup adds the controller and its watches to m.
+// Setup adds the controller that chooses the hub Nodes on which the DaemonSet runs proxies, if
+// --max-proxy-nodes limits their number. It does nothing if o names no DaemonSet.
 func Setup(m *setup.Manager, o Options) error {
 	if o.DaemonSet == "" {
 		return nil

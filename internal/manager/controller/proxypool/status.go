@@ -50,7 +50,8 @@ func announcementProblem(live []member) *diagnostic.Problem {
 	return live[0].failure(v1alpha1.ConditionAnnouncing)
 }
 
-// degradation returns the first problem of a proxy, or nil.
+// degradation returns the problem to show in a ProxyPool's status: that the pool has no proxy, or the first
+// proxy that is not live, not ready or not announcing. It returns nil if there is none.
 func degradation(pool string, members []member) *diagnostic.Problem {
 	if len(members) == 0 {
 		return diagnostic.Problemf(clusterv1.ReasonNoProxies,

@@ -62,7 +62,9 @@ type waitingRoute struct {
 	pool string
 }
 
-// New returns a Reconciler that is subscribed to proxy changes.
+// New returns the Reconciler that writes the status of Routes. That status depends on what the proxies have
+// applied and reported, so it subscribes to tracker and queues the affected Routes, with priority for those
+// that wait for proxies.
 func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions, backends backend.Registry) *Reconciler {
 	r := &Reconciler{
 		client:   c,
@@ -101,7 +103,9 @@ type inputs struct {
 	delegated *backend.RouteStatus
 }
 
-// Reconcile writes one Route's status.
+// Reconcile writes one Route's status, from which users learn whether their Ingress or Gateway API route
+// works. It withholds a transient state, such as waiting for proxies, for waitingDelay. Proxies normally
+// answer sooner, which saves a write.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	route := &v1alpha1.Route{}
 	if err := r.client.Get(ctx, req.NamespacedName, route); err != nil {
@@ -170,6 +174,7 @@ func (r *Reconciler) waitingFor(pools map[string]struct{}) (keys []types.Namespa
 	return keys
 }
 
+// get reads an object. It returns nil and no error if the object does not exist.
 func get[T any, P interface {
 	*T
 	client.Object
@@ -332,7 +337,9 @@ func (in *inputs) parentProblem() *diagnostic.Problem {
 	return diagnostic.Problemf(clusterv1.ReasonNotServed, "load balancer %s %s; ask the hub administrator to correct it", key, cause)
 }
 
-// failure returns why the Route is not served, or nil.
+// failure returns why the Route's Programmed condition is false, or nil. The parent is the LoadBalancer that
+// the Route attaches to. A delegated Route is served by a backend other than the proxies, which reports its
+// own failure.
 func (in *inputs) failure() *diagnostic.Problem {
 	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
 		return &diagnostic.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
@@ -425,6 +432,8 @@ const (
 	trafficFails
 )
 
+// severityOf ranks a problem for a Route's Degraded condition. The most severe one is listed first, so that a
+// minor warning does not hide failing traffic.
 func severityOf(p diagnostic.Problem) severity {
 	switch {
 	case clusterv1.IsTrafficFailure(p.Reason):
@@ -446,7 +455,9 @@ func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
 	}
 }
 
-// degradation returns what does not work in a programmed Route, or nil.
+// degradation returns what does not work in a programmed Route, or nil. The result becomes the Route's
+// Degraded condition. A failed tunnel is reported alone, and other problems are joined with the most severe
+// first.
 func (in *inputs) degradation() *diagnostic.Problem {
 	class := in.route.Spec.ClassName
 	if in.class != nil {

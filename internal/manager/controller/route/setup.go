@@ -30,7 +30,9 @@ func sharedClassOf(o client.Object) []string {
 	return nil
 }
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that writes the status of Routes to m. That status also depends on a
+// Route's class, Tenant, TargetGroups and LoadBalancer, and on the hostnames of other Tenants, so it watches
+// those too.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	for _, b := range r.backends {
 		if routeBackend, ok := b.(backend.RouteBackend); ok {
@@ -131,6 +133,8 @@ func (m mapper) isShared(ctx context.Context, l *clusterv1.LoadBalancer) bool {
 
 func anyRoute(*v1alpha1.Route) bool { return true }
 
+// matching returns a reconcile request for each cached Route that match accepts. Watches use it to find the
+// Routes whose status depends on a changed object. They cannot return an error, so it only logs one.
 func (m mapper) matching(ctx context.Context, match func(*v1alpha1.Route) bool, options ...client.ListOption) (requests []reconcile.Request) {
 	list := &v1alpha1.RouteList{}
 	if err := m.client.List(ctx, list, append(options, client.UnsafeDisableDeepCopy)...); err != nil {

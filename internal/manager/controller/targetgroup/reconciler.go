@@ -66,7 +66,8 @@ func (r *Reconciler) Forget(g *v1alpha1.TargetGroup) {
 	delete(r.targetVersions, g.UID)
 }
 
-// Reconcile writes one group's status.
+// Reconcile summarizes the proxies' reports in a TargetGroup's status. The status lists the targets that are
+// not active, such as those that are unhealthy, draining or beyond the Tenant's quota.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	g := &v1alpha1.TargetGroup{}
 	if err := r.Client.Get(ctx, req.NamespacedName, g); err != nil {

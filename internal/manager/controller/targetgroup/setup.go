@@ -12,7 +12,9 @@ import (
 // Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "targetgroup"
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that writes the status of TargetGroups to m. It queues each change
+// after StatusDelay, so that a burst of changes costs one write. A Tenant's quota applies to all its groups,
+// so a changed Tenant queues them all.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	enqueueDelayed := func(_ context.Context, o client.Object) []reconcile.Request {
 		r.Queue.AddAfter(o.GetNamespace(), o.GetName(), StatusDelay)

@@ -130,7 +130,9 @@ func firstSeen(f statusInputs) map[string]int64 {
 	return out
 }
 
-// targetStatus returns the status of target i. State is empty if the target is active.
+// targetStatus combines the proxies' reports on target i into its entry in the TargetGroup's status. State is
+// empty if the target is active. A draining target counts as drained only when all proxies have confirmed its
+// removal. f.delegatedTo is set if a backend other than the proxies serves the group.
 func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 	t := &f.group.Spec.Targets[i]
 	m := v1alpha1.TargetStatus{Name: t.Name, UID: t.UID}

@@ -16,6 +16,8 @@ import (
 )
 
 // ensureCopy writes a copy of the Tenant to a ConfigMap in its namespace, from which its agent reads it.
+// Reading the Tenant itself would need a ClusterRoleBinding for each agent, and the API server visits every
+// ClusterRoleBinding for every request.
 func (r *Reconciler) ensureCopy(ctx context.Context, t *v1alpha1.Tenant) error {
 	system := setup.Metadata(kube.NamespaceKind)
 	if err := r.Client.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {

@@ -29,9 +29,9 @@ const (
 	countLeases        = "count/leases.coordination.k8s.io"
 )
 
-// resourceQuota limits object counts so that a Tenant cannot flood the hub. The limits are higher
-// than the Tenant's own quota, so that excess LoadBalancers can be created and report QuotaExceeded
-// while they wait.
+// resourceQuota limits object counts so that a Tenant cannot flood the hub. The limits for
+// LoadBalancers and TargetGroups are higher than the Tenant's own quota, so that excess objects can be
+// created and report QuotaExceeded while they wait.
 func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
 	hard := corev1.ResourceList{countLeases: count(quotaHeadroom)}
 	if q := t.Spec.Quota; q != nil && q.LoadBalancers != nil {

@@ -31,7 +31,9 @@ func namespaceIfRetained(l client.Object) []string {
 	return []string{l.GetNamespace()}
 }
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that creates each Tenant's hub namespace and its agent's permissions.
+// It watches those objects to repair them. It also watches the agent's Lease and the objects that count
+// toward quotas, which the Tenant's status reports.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	err := m.GetFieldIndexer().IndexField(context.Background(), &clusterv1.LoadBalancer{}, retainedByNamespace, namespaceIfRetained)
 	if err != nil {

@@ -47,6 +47,8 @@ type statusInputs struct {
 	hostnames   tenancy.HostnameStatus
 }
 
+// lease returns the Lease that the Tenant's agent renews to show that it is connected, or nil if there is
+// none.
 func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinationv1.Lease, error) {
 	l := &coordinationv1.Lease{}
 	switch err := r.Client.Get(ctx, types.NamespacedName{Namespace: t.NamespaceName(), Name: v1alpha1.AgentLease}, l); {

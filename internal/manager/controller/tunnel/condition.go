@@ -146,6 +146,8 @@ const (
 	disconnected
 )
 
+// severityOf ranks the state of a Tenant's tunnel on one proxy. The Tenant's TunnelConnected condition shows
+// the worst state of any proxy.
 func severityOf(c metav1.Condition) severity {
 	switch {
 	case c.Status == metav1.ConditionFalse:

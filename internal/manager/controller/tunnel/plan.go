@@ -42,6 +42,8 @@ type host struct {
 	status *v1alpha1.ProxyTunnel
 }
 
+// hostOf extracts the parts of a Proxy that the plan for tunnels needs to tell connectors how to reach it.
+// The watch on Proxies also compares these values, so that other changes to a Proxy cause no new plan.
 func hostOf(p *v1alpha1.Proxy) host {
 	view := proxystate.NewProxy(p, proxystate.Observation{})
 	h := host{

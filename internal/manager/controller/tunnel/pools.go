@@ -24,7 +24,9 @@ type poolReconciler struct {
 	reader client.Reader
 }
 
-// Reconcile plans and writes the entries and the classes' status.tunnel for all proxy pools at once.
+// Reconcile tells the tenants' connectors how to reach the proxies of all pools. It publishes the proxies'
+// WireGuard keys and endpoints in the classes' status.tunnel. It also writes an entry for each pool that
+// needs one: a LoadBalancer with one UDP port for each proxy.
 func (r *poolReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (result reconcile.Result, err error) {
 	in, groups, err := r.read(ctx)
 	if err != nil {
@@ -56,7 +58,9 @@ func (r *poolReconciler) Reconcile(ctx context.Context, _ reconcile.Request) (re
 	return result, nil
 }
 
-// read returns the inputs for newPlan, and the existing TargetGroups of the entries by name.
+// read returns the inputs for newPlan, and the existing TargetGroups of the entries by name. The plan tells
+// the tenants' connectors how to reach the proxies. An entry is the LoadBalancer through which they reach
+// those of one pool.
 func (r *poolReconciler) read(ctx context.Context) (*inputs, map[string]*v1alpha1.TargetGroup, error) {
 	var (
 		tenants v1alpha1.TenantList
@@ -139,7 +143,9 @@ func beingDeleted[T client.Object](objects iter.Seq[T]) sets.Set[string] {
 	return names
 }
 
-// apply creates, updates and deletes objects so that current matches desired.
+// apply creates, updates and deletes objects so that current matches desired. The objects are the
+// LoadBalancers through which tunnel connectors reach the proxies, or their TargetGroups. A failure for one
+// object does not block the others.
 func apply[T client.Object](ctx context.Context, c client.Client, current, desired map[string]T, copySpec func(to, from T)) error {
 	var errs []error
 	for name, want := range desired {

@@ -274,7 +274,9 @@ func (r *tenantReconciler) remove(ctx context.Context, t *v1alpha1.Tenant) error
 	return nil
 }
 
-// update sets the Tenant's status.tunnel, and returns the state of the tunnel.
+// update sets t's status.tunnel, from which the proxies learn the Tenant's block of aliases and its
+// connectors' WireGuard keys. The agent offers those keys in annotations on its Lease. update returns the
+// TunnelConnected condition, and the caller writes t to the hub.
 func (r *tenantReconciler) update(ctx context.Context, t *v1alpha1.Tenant, state *tenantState) (metav1.Condition, error) {
 	old := t.Status.Tunnel
 	block, ok := r.registry.allocate(t, time.Now())

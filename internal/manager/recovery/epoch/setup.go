@@ -13,7 +13,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that asks agents to write their objects again after the hub was
+// restored or replaced. It raises the epoch on each Tenant, and watches the agent's Lease for the
+// confirmation. When one Tenant's epoch rises, the Tenants with an older one are queued too.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	informer, err := m.GetCache().GetInformer(context.Background(), &v1alpha1.Tenant{})
 	if err != nil {

@@ -90,7 +90,9 @@ func (p *Plan) addProblemFor(of Source, reason, format string, args ...any) {
 	p.Problems = append(p.Problems, Problem{Reason: reason, Message: fmt.Sprintf(format, args...), Source: of})
 }
 
-// Decide computes the endpoint to write to each object.
+// Decide chooses the control plane endpoint of a Cluster API Cluster, which is the address of its API
+// servers. The Plan says which objects to write it to, such as the Cluster and its LoadBalancer, or why it
+// must wait. While the Cluster is paused, the Plan changes no endpoint.
 func Decide(f Input) Plan {
 	var p Plan
 	gen := f.generated()
@@ -122,7 +124,9 @@ func Decide(f Input) Plan {
 	return p
 }
 
-// primary returns the user-created ClusterEndpoint that is in effect, or nil if there is none.
+// primary returns the user-created ClusterEndpoint that is in effect, or nil if there is none. A
+// ClusterEndpoint states the address of a Cluster's API servers. If there are several, exactly one must be
+// marked as primary. The choice or the problem is recorded in p.
 func (f *Input) primary(p *Plan) *ClusterEndpoint {
 	all := f.explicit()
 	if len(all) > 1 {

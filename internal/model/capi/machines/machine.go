@@ -49,7 +49,8 @@ func (m *Machine) PauseReason() string {
 	return ""
 }
 
-// Read converts a v1beta1 or v1beta2 Cluster API Machine. It ignores malformed fields.
+// Read extracts from a v1beta1 or v1beta2 Cluster API Machine what decides whether it receives traffic as a
+// target: its addresses, its readiness, and reasons to drain it. It ignores malformed fields.
 func Read(u *unstructured.Unstructured) Machine {
 	m := Machine{
 		Name: u.GetName(), UID: string(u.GetUID()), Labels: u.GetLabels(), Annotations: u.GetAnnotations(),

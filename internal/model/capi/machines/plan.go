@@ -137,6 +137,8 @@ func HookPolicy(kind targetstate.Kind, l *clusterv1.LoadBalancer) targetstate.Lo
 	return out
 }
 
+// loadBalancerAddresses returns the addresses and endpoint hosts of l itself. They can appear in the status
+// of a Machine or Node that runs a proxy, and must not be chosen as that target's address.
 func loadBalancerAddresses(l *clusterv1.LoadBalancer) []string {
 	out := slices.Clone(l.Spec.Addresses)
 	for _, a := range l.Status.Addresses {
@@ -174,7 +176,9 @@ func (m *Machine) ready(p position) *bool {
 	return nil
 }
 
-// NewPlan computes the desired TargetGroup entries and the state of each target.
+// NewPlan computes the desired TargetGroup entries and the state of each target. The targets are the Cluster
+// API Machines or hub Nodes that a LoadBalancer selects, or that it selected before and must still drain. If
+// f has a FrozenReason, the TargetGroups stay as they are.
 func NewPlan(f Input) Plan {
 	l := f.LoadBalancer
 	have := make([][]v1alpha1.Target, len(f.Groups))
@@ -297,7 +301,9 @@ func (p *Plan) decide(shared targetstate.LoadBalancer) {
 	}
 }
 
-// HasChanges reports whether the plan requires a write to any TargetGroup or Machine.
+// HasChanges reports whether the plan requires a write to any TargetGroup or Machine. The controller first
+// plans from its cache. If that plan has changes, it plans again with uncached reads, so that a stale cache
+// never removes a target.
 func (p *Plan) HasChanges(f Input) bool {
 	if f.Shared.FrozenReason != "" {
 		return false

@@ -144,7 +144,8 @@ func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Tim
 	s.sessions[state.NeighborAddress] = session
 }
 
-// acceptedFamilies returns the IP families that a router's capabilities allow.
+// acceptedFamilies returns the IP families whose routes a router accepts, given the capabilities that it sent
+// when the BGP session opened. An established session alone does not show that an address is advertised.
 func acceptedFamilies(capabilities []bgp.ParameterCapabilityInterface) (ipv4, ipv6 bool) {
 	for _, capability := range capabilities {
 		multiProtocol, ok := capability.(*bgp.CapMultiProtocol)
@@ -202,6 +203,8 @@ func (s *Speaker) deletePeer(p Peer) error {
 	return err
 }
 
+// addPeer starts a BGP session with a router. restarting is true for the Speaker's first sessions, which may
+// continue those of an earlier process by graceful restart.
 func (s *Speaker) addPeer(p Peer, restarting bool) error {
 	s.mu.Lock()
 	s.sessions[p.Address] = Session{Since: time.Now()}
@@ -259,6 +262,7 @@ func (p Peer) toAPI(restarting bool) *api.Peer {
 	return out
 }
 
+// families returns the IP families whose routes the proxy offers in its BGP session with the router.
 func (p Peer) families() []api.Family_Afi {
 	switch {
 	case p.BothFamilies:
@@ -301,7 +305,8 @@ func (s *Speaker) Withdraw(a netip.Addr) error {
 	return s.server.DeletePath(apiutil.DeletePathRequest{Paths: paths})
 }
 
-// route returns the host route to an address, with its next hop, origin and communities.
+// route returns the BGP host route (/32 or /128) for a load balancer address, in the form that Announce and
+// Withdraw pass to GoBGP.
 func (s *Speaker) route(a netip.Addr) ([]*apiutil.Path, error) {
 	family, nextHop := bgp.RF_IPv4_UC, s.global.NextHop4
 	if a.Is6() {

@@ -120,7 +120,9 @@ type Controller struct {
 	synced atomic.Bool
 }
 
-// New returns a Controller. Call it before the hub client starts watching.
+// New returns a Controller, which announces the proxy's addresses according to the settings in the hub. It
+// registers watches for the pool's Proxies, ProxyPool and DHCP AddressPools, so call it before the hub client
+// starts watching.
 func New(o Options) *Controller {
 	c := &Controller{
 		o:          o,
@@ -146,7 +148,9 @@ func New(o Options) *Controller {
 // passwords.
 func StateFile(dir, name string) string { return filepath.Join(dir, name+".announce") }
 
-// Start implements proxy.Announcer.
+// Start implements proxy.Announcer. It starts announcing addresses with the settings in the state file, so
+// that a restarted proxy does not need the hub, and then follows the hub while hubTrusted reports true. Unless
+// the proxy is decommissioned, stop prepares for a restart, and may first move HTTP clients to the peers.
 func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	state, key := c.load()
@@ -229,6 +233,9 @@ func (c *Controller) load() (saved, *ecdh.PrivateKey) {
 	return saved{Pool: c.o.Pool, Key: key.Bytes()}, key
 }
 
+// readStateFile returns the announcement settings that the previous process saved, and its private key for
+// heartbeats. With them, a restarted proxy can announce addresses and authenticate to its peers without the
+// hub.
 func (c *Controller) readStateFile() (saved, *ecdh.PrivateKey, error) {
 	if c.o.StateDir == "" {
 		return saved{}, nil, fs.ErrNotExist
@@ -246,6 +253,8 @@ func (c *Controller) readStateFile() (saved, *ecdh.PrivateKey, error) {
 	return s, key, err
 }
 
+// writeStateFile saves the heartbeat key and the announcement state, so that the next process can announce
+// addresses without the hub. This file is separate from the checkpoint.
 func (c *Controller) writeStateFile(s saved) error {
 	if c.o.StateDir == "" {
 		return nil
@@ -270,6 +279,8 @@ type follower struct {
 	passwordsFor  *v1alpha1.BGP
 }
 
+// run passes the hub's announcement settings to the coordinator and the DHCP client, and keeps the state file
+// current, until ctx is done. It also polls, because some of the saved state does not come from the hub.
 func (f *follower) run(ctx context.Context) {
 	started := time.Now()
 	for ctx.Err() == nil {
@@ -395,7 +406,9 @@ func leasesOf(pools []any) (out []dhcp.Lease) {
 	return out
 }
 
-// fromHub returns the configuration without passwords, or nil if it has not been read yet.
+// fromHub builds the announcement settings from the watched ProxyPool and Proxies: the pool's spec without the
+// BGP routers of other zones, this proxy's peers, and whether it is draining. It returns nil until both kinds
+// have been listed. The caller adds the BGP passwords.
 func (c *Controller) fromHub() *announce.Config {
 	proxies, listedProxies := c.proxies.List()
 	pools, listedPools := c.pools.List()
@@ -424,7 +437,9 @@ func (c *Controller) fromHub() *announce.Config {
 	return config
 }
 
-// peerOf returns the facts about another Proxy that matter for announcement.
+// peerOf returns the facts about another Proxy that matter for announcement, such as its heartbeat key and
+// subnets. It omits the rest of the status, because every change in the result reconfigures the coordinator
+// and rewrites the state file.
 func peerOf(p *v1alpha1.Proxy) announce.Peer {
 	peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
 	status := p.Status.Announcement
@@ -650,7 +665,8 @@ func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.P
 	return out
 }
 
-// Describe implements proxy.Announcer.
+// Describe implements proxy.Announcer. It fills in the Proxy's DHCP leases, Announcing condition and
+// status.announcement, from which the peers learn this proxy's heartbeat key and subnets.
 func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 	condition := metav1.Condition{Type: v1alpha1.ConditionAnnouncing, Status: metav1.ConditionFalse}
 	for _, l := range c.dhcp.Leases() {

@@ -83,7 +83,8 @@ type peer struct {
 	failing atomic.Int32
 }
 
-// startPeer starts the goroutines that send requests to a peer. The caller must hold e.mu.
+// startPeer starts exchanging displaced flows with another proxy. One goroutine notifies the peer when this
+// proxy's list changes, and another fetches the peer's list. The caller must hold e.mu.
 func (e *Exchange) startPeer(ctx context.Context, key *ecdh.PrivateKey, settings peerSettings) (*peer, error) {
 	send, receive, err := membership.FlowSecrets(e.options.Name, key, settings.Name, settings.PublicKey)
 	if err != nil {
@@ -111,7 +112,9 @@ func (e *Exchange) startPeer(ctx context.Context, key *ecdh.PrivateKey, settings
 	return p, nil
 }
 
-// repeat calls attempt whenever due is signaled. After a failure, it tries again on the next path.
+// repeat sends one kind of request about displaced flows (notify or fetch) to a peer whenever due is signaled.
+// It retries a failed attempt with backoff on the next path, which is another pair of local and peer
+// addresses.
 func (e *Exchange) repeat(
 	ctx context.Context, p *peer, operation string, due chan struct{}, attempt func(context.Context, *peer, path) error,
 ) {

@@ -22,6 +22,8 @@ type destination struct {
 	target   netip.Addr
 }
 
+// encodeFlows serializes this proxy's displaced flows for its peers, which need them to keep those connections
+// on their targets if an address moves. Flows with the same frontend and target share one header.
 func encodeFlows(flows []dataplane.Flow) []byte {
 	groups := map[destination][]netip.AddrPort{}
 	for _, f := range flows {
@@ -52,7 +54,8 @@ func appendAddrPort(list []byte, a netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(list, a.Port())
 }
 
-// decodeFlows reverses encodeFlows. It rejects a list that is malformed or has more than maxFlows flows.
+// decodeFlows parses the list of displaced flows that a peer built with encodeFlows. It rejects a list that is
+// malformed or has more than maxFlows flows.
 func decodeFlows(list []byte) ([]dataplane.Flow, error) {
 	var flows []dataplane.Flow
 	d := &decoder{rest: list}
@@ -86,6 +89,8 @@ type decoder struct {
 	failed bool
 }
 
+// take consumes the next n bytes. If fewer are left, it sets d.failed and returns zeros, so that the caller
+// can read several fields and check once.
 func (d *decoder) take(n int) []byte {
 	if len(d.rest) < n {
 		d.failed = true

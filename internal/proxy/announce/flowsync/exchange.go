@@ -171,7 +171,8 @@ func (e *Exchange) reconfigure(ctx context.Context, key *ecdh.PrivateKey) {
 	e.updateListeners(ctx)
 }
 
-// updatePeers restarts the exchange with each peer whose settings have changed.
+// updatePeers starts and stops the exchange of displaced flows with each peer to match e.config. It restarts
+// the exchange with a peer whose settings have changed.
 func (e *Exchange) updatePeers(ctx context.Context, key *ecdh.PrivateKey) {
 	wanted := map[string]peerSettings{}
 	for _, p := range e.config.Peers {
@@ -200,7 +201,8 @@ func (e *Exchange) updatePeers(ctx context.Context, key *ecdh.PrivateKey) {
 	}
 }
 
-// updateListeners starts and stops listeners, so that there is one on each of this proxy's addresses.
+// updateListeners keeps one TCP listener on each of the host's own addresses in e.config. Peers connect to
+// them to exchange displaced flows; they carry no client traffic.
 func (e *Exchange) updateListeners(ctx context.Context) {
 	wanted := map[netip.AddrPort]bool{}
 	for _, own := range e.config.Addresses {

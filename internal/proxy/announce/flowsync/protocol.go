@@ -100,7 +100,8 @@ func sendRequest(conn net.Conn, secret []byte, kind requestKind) ([]byte, error)
 	return receiveReply(conn, secret, r)
 }
 
-// receiveReply reads the reply to r up to the end of the stream, and authenticates and decrypts it.
+// receiveReply reads a peer's reply to r up to the end of the stream, and authenticates and decrypts it. The
+// reply to a fetch holds the peer's displaced flows, and the reply to a notification is empty.
 func receiveReply(conn net.Conn, secret []byte, r request) ([]byte, error) {
 	aead, err := r.replyCipher(secret)
 	if err != nil {

@@ -21,7 +21,8 @@ const (
 
 var errUnauthenticated = errors.New("the request is not from a peer")
 
-// keepListening serves an address until ctx is done.
+// keepListening serves the peers' requests about displaced flows on an address until ctx is done. It retries
+// if listening fails, for example because the port is in use, and logs only the first failure.
 func (e *Exchange) keepListening(ctx context.Context, address netip.AddrPort) {
 	reported := false
 	for {
@@ -42,6 +43,8 @@ func (e *Exchange) keepListening(ctx context.Context, address netip.AddrPort) {
 	}
 }
 
+// listen accepts the connections on which peers fetch this proxy's displaced flows, or notify it of changes to
+// theirs. It returns when the listener fails or ctx is done.
 func (e *Exchange) listen(ctx context.Context, address netip.AddrPort) error {
 	listener, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address))
 	if err != nil {
@@ -60,7 +63,8 @@ func (e *Exchange) listen(ctx context.Context, address netip.AddrPort) error {
 	}
 }
 
-// accept serves a connection in the background, or closes it if it is not from the address of a peer.
+// accept answers a peer's request about displaced flows in the background, or closes the connection if it is
+// not from the address of a peer. It limits each peer's connections that are not authenticated yet.
 func (e *Exchange) accept(ctx context.Context, conn net.Conn) {
 	senders := e.possibleSenders(conn)
 	if len(senders) == 0 {

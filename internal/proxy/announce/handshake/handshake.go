@@ -131,7 +131,9 @@ func (p Path) acceptedPort(packet []byte) uint16 {
 	return 0
 }
 
-// listen returns a socket for the segments that have or acknowledge a sequence number, on any interface.
+// listen opens the packet socket on which a path test sends its SYNs and reads the answers, bypassing the
+// host's routes and firewall. It receives only incoming TCP segments that have or acknowledge the test's
+// sequence number, on any interface.
 func listen(ip ipHeader, sequence uint32) (int, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {

@@ -36,6 +36,8 @@ type groupSocket struct {
 	groups int
 }
 
+// listenNDP opens the socket with which the proxy announces IPv6 addresses on an interface by neighbor
+// discovery, the IPv6 counterpart of ARP. local is the source address of the messages that it sends.
 func listenNDP(ifi *net.Interface, local netip.Addr) (protocol, error) {
 	c, _, err := ndp.Listen(ifi, ndp.Unspecified)
 	if err != nil {
@@ -96,6 +98,8 @@ func (p *ndpProtocol) announce(a netip.Addr) error {
 	return p.advertise(a, netip.IPv6LinkLocalAllNodes())
 }
 
+// probe asks which host on the link has an IPv6 address. The proxy uses the answers to detect another host on
+// a load balancer's address, and to learn whether the host of a silent peer is still up.
 func (p *ndpProtocol) probe(a netip.Addr) error {
 	to, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {
@@ -107,7 +111,9 @@ func (p *ndpProtocol) probe(a netip.Addr) error {
 	}, to)
 }
 
-// watch joins the solicited-node group of an address.
+// watch joins the solicited-node multicast group of an IPv6 address that the proxy announces, because
+// neighbors send their requests for the address to that group. Addresses can share a group, so it counts
+// references.
 func (p *ndpProtocol) watch(a netip.Addr) error {
 	address, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {

@@ -168,7 +168,8 @@ func (p *peer) isMember() bool { return !p.Fenced && p.status.announces() }
 // restartsSlowly reports whether the peer has exceeded restartHold while its kernel keeps forwarding.
 func (p *peer) restartsSlowly() bool { return !p.Fenced && p.status == Starting && p.forwards }
 
-// record updates the peer from an accepted heartbeat.
+// record updates this proxy's view of a peer from an accepted heartbeat: the peer is alive, and has reported
+// its status and verdicts. That view decides which proxy announces each address.
 func (p *peer) record(h heartbeat) {
 	p.last = h
 	p.silentTicks = 0
@@ -482,7 +483,9 @@ type Result struct {
 // host.
 func (g *Group) ticks(d time.Duration) int { return max(int(d/g.interval), 2*deadTicks) }
 
-// Tick advances the Group by one heartbeat interval.
+// Tick advances the Group, which tracks the proxies on one subnet, by one heartbeat interval. It ages the
+// silent peers, and updates which proxies can own addresses. It performs no I/O: the caller sends the
+// heartbeats and probes in the Result, and announces or withdraws addresses if their owners have changed.
 func (g *Group) Tick(local Local) Result {
 	g.age++
 	for _, p := range g.peers {

@@ -56,6 +56,8 @@ const (
 	flagRecipientIsStale = 1 << 3
 )
 
+// extensionFor returns the flags that follow the fixed part of this proxy's heartbeats. They tell the peers
+// that it answers path tests, and whether it has a BGP session and current contact with the hub.
 func extensionFor(local Local) []byte {
 	flags := byte(flagPathTests)
 	if local.HasBGPSession {

@@ -33,6 +33,8 @@ func enqueue(queue []PathMessage, messages ...PathMessage) []PathMessage {
 
 func (h heartbeat) supportsPathTests() bool { return h.hasFlag(flagPathTests) }
 
+// pathMessages returns the requests for path tests, and their results, that a peer appended to a heartbeat. It
+// returns nil if the peer's version has no path tests, or if the data is malformed.
 func (h heartbeat) pathMessages() []PathMessage {
 	if !h.supportsPathTests() || len(h.extension) < 2 {
 		return nil

@@ -276,6 +276,8 @@ func (r *Ring) replaceHops(b *nl.Batch, hops []Hop) (nft.Chain, error) {
 	return pass, err
 }
 
+// peerElements returns the hops' MAC addresses as elements of an nftables set. The relay's rules use that set
+// to tell a packet that another proxy has relayed from one that comes from a client.
 func peerElements(hops []Hop) (elements []nft.Element, err error) {
 	for _, h := range hops {
 		mac, err := net.ParseMAC(h.MAC)

@@ -54,7 +54,8 @@ func (r *Reconciler) isNamedByEarlierCluster(cluster types.NamespacedName, named
 	return false
 }
 
-// MapLoadBalancer returns requests for the Clusters whose endpoint may depend on a LoadBalancer.
+// MapLoadBalancer returns requests for the Cluster API Clusters whose control plane endpoint may depend on a
+// changed LoadBalancer: the Cluster that it belongs to, and those that name it in an annotation.
 func (r *Reconciler) MapLoadBalancer(_ context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok {

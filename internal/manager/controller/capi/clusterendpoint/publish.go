@@ -288,7 +288,9 @@ func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, lbs *loadBala
 	return nil
 }
 
-// publishedCondition returns the EndpointPublished condition of l, a LoadBalancer of the Cluster.
+// publishedCondition returns the EndpointPublished condition of l, a LoadBalancer of the Cluster. It tells
+// the user whether the Cluster's control plane endpoint, the address of its API servers, leads to l, and
+// otherwise why not.
 func (lbs *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured, p rules.Plan) metav1.Condition {
 	current := contract.Endpoint(cluster)
 	cond := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {

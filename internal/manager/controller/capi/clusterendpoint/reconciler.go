@@ -81,7 +81,9 @@ func New(o Options) *Reconciler {
 	}
 }
 
-// Reconcile syncs a Cluster's endpoint with its ClusterEndpoints and LoadBalancers.
+// Reconcile sets the control plane endpoint of a Cluster API Cluster, which is the address of its API
+// servers, from its ClusterEndpoints and LoadBalancers. rules.Decide chooses the endpoint. Reconcile gathers
+// the inputs, writes the result to the Cluster and its related objects, and reports problems in conditions.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	all, err := r.listEndpoints(ctx, req.NamespacedName)
 	if err != nil {

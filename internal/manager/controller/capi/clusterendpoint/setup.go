@@ -16,7 +16,8 @@ import (
 // Name identifies the controller in logs, metrics and the manager's Options.Controllers.
 const Name = "endpoint"
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that sets the control plane endpoint of Cluster API Clusters to m.
+// Cluster API is optional, so the watch on Clusters starts only once their CRD exists.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	c, err := m.NewController(Name, m.Polling(m.Pausable(r, nil)), 4)
 	if err != nil {

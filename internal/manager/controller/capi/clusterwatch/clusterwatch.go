@@ -90,7 +90,9 @@ func unavailableReason(component contract.Component, err error) (reason, message
 	return "", ""
 }
 
-// OwnedBy returns a function that maps a Cluster to the objects it owns. list selects their kind.
+// OwnedBy returns a function that maps a Cluster to the objects it owns. list selects their kind. The
+// controllers of ExternalControlPlanes and UnmanagedClusters use it to reconcile those objects when their
+// Cluster API Cluster changes.
 func OwnedBy(m *setup.Manager, list func() client.ObjectList) func(context.Context, client.Object) []reconcile.Request {
 	return func(ctx context.Context, cluster client.Object) []reconcile.Request {
 		all := list()

@@ -61,7 +61,9 @@ func (r *Reconciler) Start(ctx context.Context) error {
 	return nil
 }
 
-// Reconcile writes the latest probe result to the status and starts the next probe if it is due.
+// Reconcile tells Cluster API whether a control plane that it does not manage is available. It writes the
+// result of the latest probe of that cluster's API server to the ExternalControlPlane's status, and starts
+// the next probe in the background if it is due.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &controlplanev1.ExternalControlPlane{}
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {

@@ -99,7 +99,8 @@ type object struct {
 	client.Object
 }
 
-// list returns all Nodes, or the Machines in a namespace. An empty namespace means all namespaces.
+// list returns the objects that LoadBalancers can select as targets: all Nodes of the hub, or the Cluster API
+// Machines in a namespace. An empty namespace means all namespaces. The caller must not modify the objects.
 func (r *Reconciler) list(ctx context.Context, from client.Reader, kind targetstate.Kind, namespace string) ([]object, error) {
 	var out []object
 	if kind == targetstate.Nodes {

@@ -32,7 +32,8 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect exports the number of Machine and Node targets in each state. It also exports how many Machine
+// deletions a LoadBalancer's hook blocks, and the age of the oldest, which reveal a drain that is stuck.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	for kind, desc := range map[targetstate.Kind]*prometheus.Desc{targetstate.Machines: c.machines, targetstate.Nodes: c.nodes} {
 		var objects []object

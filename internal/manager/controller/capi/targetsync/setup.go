@@ -41,7 +41,9 @@ func indexNodeTargets(o client.Object) []string {
 	return nil
 }
 
-// SetupWithManager adds the controller and its watches to m.
+// SetupWithManager adds the controller that turns the Cluster API Machines or hub Nodes that a LoadBalancer
+// selects into TargetGroups. The CRDs and RBAC permissions for these kinds can appear at any time, so a
+// background loop discovers them and starts their watches.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	sources := []source.Source{
 		m.Kind(&clusterv1.LoadBalancer{}, nil, predicate.NewPredicateFuncs(func(o client.Object) bool {

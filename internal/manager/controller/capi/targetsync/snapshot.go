@@ -208,7 +208,10 @@ func isGenerated(g *v1alpha1.TargetGroup) bool {
 	return targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
 }
 
-// observeGroups is like listGenerated but adds the backend's status of each target.
+// observeGroups returns the TargetGroups that were generated for l, indexed by the number in their names,
+// with what l's backend reports about each target. The plan uses those reports to tell whether a Machine or
+// Node is healthy or has drained. A missing number leaves an empty Group. The second result is that of
+// listGenerated.
 func (r *Reconciler) observeGroups(ctx context.Context, from client.Reader, l *clusterv1.LoadBalancer, observer backend.TargetObserver) ([]machines.Group, []string, error) {
 	lbKey := client.ObjectKeyFromObject(l)
 	all, unmanaged, err := r.listGenerated(ctx, from, lbKey)

@@ -143,7 +143,9 @@ func setSourceLabels(g *v1alpha1.TargetGroup, v *snapshot) {
 	}
 }
 
-// createGroup creates the LoadBalancer's TargetGroup with the given number in its name.
+// createGroup creates one of the TargetGroups that list the Machines or hub Nodes that a LoadBalancer
+// selects. A TargetGroup holds a limited number of targets, so a LoadBalancer can have several, and number is
+// part of the name.
 func (r *Reconciler) createGroup(ctx context.Context, v *snapshot, number int, targets []v1alpha1.Target) error {
 	l := v.LoadBalancer
 	g := &v1alpha1.TargetGroup{

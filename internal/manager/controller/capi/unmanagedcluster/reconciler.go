@@ -39,7 +39,9 @@ type Reconciler struct{ Options }
 // New returns a reconciler.
 func New(o Options) *Reconciler { return &Reconciler{o} }
 
-// Reconcile updates the status of an UnmanagedCluster.
+// Reconcile marks an UnmanagedCluster as provisioned once its Cluster has a control plane endpoint, or an
+// externally managed control plane that will provide one. Cluster API waits for a provisioned infrastructure
+// object, and an UnmanagedCluster fills that role when there is no infrastructure to create.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &infrav1.UnmanagedCluster{}
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {
