@@ -35,7 +35,7 @@ type Change struct {
 	// Locked makes the write fail if the object no longer matches Current.
 	Locked bool
 	// Frequent marks routine changes, such as Pod updates. They are not logged and do not set
-	// Result.Changed.
+	// Result.Changed, so that a resync can finish while Pods keep changing.
 	Frequent bool
 	// BeforeWrite and AfterWrite are optional. AfterWrite runs only on success.
 	BeforeWrite, AfterWrite func()
@@ -67,7 +67,8 @@ type Result struct {
 	InSync bool
 	// DependencyFailed is true if a dependency could not be written.
 	DependencyFailed bool
-	// Changed is true if an object was written, or an earlier write is not visible yet.
+	// Changed is true if an object was written, or an earlier write is not visible yet. After a hub
+	// restore, Source.Resync is done only once nothing has changed.
 	Changed      bool
 	RequeueAfter time.Duration
 	// Problem describes a failed write that should be shown to the user. Loop sets it.
@@ -162,8 +163,8 @@ type applyCall struct {
 	writer *Writer
 	set    Objects
 	result Result
-	// podConflict is the first conflict that withoutForeignPods found. It stops no write, so Apply returns it
-	// only if nothing else failed.
+	// podConflict is the first name collision with another origin's TargetGroups; see write. It stops no
+	// write, so Apply returns it only if nothing else failed.
 	podConflict error
 }
 
@@ -215,6 +216,14 @@ func (a *applyCall) writePrimary(ctx context.Context, c Change) error {
 }
 
 // write applies one change and updates a.result. inSync is true if the hub already had the desired object.
+//
+// A LoadBalancer or Route selects the TargetGroups of its Pods by a generated name. If that name collides
+// with one of another origin, such as a Service in another namespace, traffic would reach the wrong Pods.
+// write then makes that selector match nothing, and records the collision in a.podConflict. It still
+// writes the object, whose other changes may restrict access.
+//
+// A Frequent change does not set Result.Changed, because Pod updates would keep the resync after a hub
+// restore from finishing.
 func (a *applyCall) write(ctx context.Context, c Change) (wrote, inSync bool, err error) {
 	allowed, conflict, err := a.writer.withoutForeignPods(ctx, c.Desired, a.set.Origins)
 	if err != nil {
@@ -406,6 +415,7 @@ func Matches(obj, desired client.Object) bool {
 		equality.Semantic.DeepEqual(specOf(obj).Interface(), specOf(desired).Interface())
 }
 
+// retainedUntil returns the deadline for the delayed cleanup of obj, or "". obj may be nil.
 func retainedUntil(obj client.Object) string {
 	if !exists(obj) {
 		return ""

@@ -45,7 +45,8 @@ func Read(ctx context.Context, reader client.Reader, writer client.Writer) ([]ne
 }
 
 // listServiceCIDRs returns the ClusterIP ranges in the cluster's ServiceCIDR objects, or none if it does not serve
-// that API.
+// that API. Read needs all ranges, so that no ClusterIP can be used as a target. If there are none, Read
+// falls back to probeAllocator.
 func listServiceCIDRs(ctx context.Context, reader client.Reader) ([]string, error) {
 	var cidrs []string
 	stable := &networkingv1.ServiceCIDRList{}
@@ -57,7 +58,8 @@ func listServiceCIDRs(ctx context.Context, reader client.Reader) ([]string, erro
 		return cidrs, err
 	}
 
-	// Kubernetes 1.31 and 1.32 can enable the beta API. A dry run would then miss additional ranges.
+	// Kubernetes 1.31 and 1.32 can enable the beta API, which lets administrators add ranges.
+	// probeAllocator would miss those, because it learns only one range per IP family.
 	beta := &networkingv1beta1.ServiceCIDRList{}
 	if err := reader.List(ctx, beta); err != nil && !isUnserved(err) {
 		return nil, err
@@ -68,11 +70,13 @@ func listServiceCIDRs(ctx context.Context, reader client.Reader) ([]string, erro
 	return cidrs, nil
 }
 
+// isUnserved reports whether a request failed because the cluster does not serve that API version.
 func isUnserved(err error) bool { return apierrors.IsNotFound(err) || meta.IsNoMatchError(err) }
 
 // probeAllocator finds the Service network of a cluster that has no ServiceCIDR objects. In a dry run, it
-// requests a multicast ClusterIP of each family, and reads the valid range from the refusal. That text is the
-// only place where these API servers publish their ranges. It precedes validating admission and quotas.
+// creates a Service with a multicast ClusterIP of each family, and reads the valid range from the refusal. That
+// text is the only place where these API servers publish their ranges. The refusal precedes validating admission
+// and quotas, so those cannot hide it.
 func probeAllocator(ctx context.Context, writer client.Writer) ([]string, error) {
 	var cidrs []string
 	for _, address := range []string{"224.0.0.1", "ff02::1"} {

@@ -28,8 +28,9 @@ const countInterval = time.Second
 // statusUpdate holds a copy of an object with its new status.
 type statusUpdate = task[client.Object]
 
-// writeStatus updates the subjects whose status is outdated. Routes come last, because their status
-// depends on that of their listeners.
+// writeStatus is the last step of a pass, which is one run of source.Reconcile. It writes the outdated
+// status of the Gateway API objects that the pass has recomputed. Routes come last, because their
+// status depends on that of their listeners.
 func (p *reconcilePass) writeStatus(ctx context.Context) {
 	updates := slices.Concat(
 		p.model.gatewayClassUpdates(),
@@ -44,7 +45,7 @@ func (p *reconcilePass) writeStatus(ctx context.Context) {
 }
 
 // updateStatus writes the status of o, unless the cache lacks the agent's previous write. A conflict
-// needs no retry, because the change that caused it starts another pass.
+// needs no retry, because the change that caused it starts another reconcile.
 func (p *reconcilePass) updateStatus(ctx context.Context, o client.Object) {
 	_, wait, stale := p.statusWrites.Pending(o.GetUID(), o)
 	if stale {
@@ -183,7 +184,7 @@ func (m *model) policyUpdates() (updates []statusUpdate) {
 }
 
 // routeUpdates returns copies of the routes whose status.parents is outdated, with the new status. It checks the
-// routes that this pass affects, and all attached TCPRoutes and UDPRoutes.
+// routes that this reconcile recomputed, and all attached TCPRoutes and UDPRoutes.
 func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
 	routes := affectedAmong(p.model, p.model.routes)
 	for _, r := range p.model.layer4Routes() {
@@ -202,8 +203,10 @@ func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
 	return updates
 }
 
-// layer4Routes returns the attached TCPRoutes and UDPRoutes. Their status depends on each other and on the
-// LoadBalancer, which is part of every pass.
+// layer4Routes returns the attached TCPRoutes and UDPRoutes, whose status routeUpdates checks in every
+// reconcile. Other routes are checked only if a change affects them. That is not enough for these:
+// only the oldest route of a listener gets its traffic, and their backends are part of the Gateway's
+// LoadBalancer, which every reconcile recomputes.
 func (m *model) layer4Routes() (routes []*route) {
 	for _, p := range m.parents {
 		for _, l := range p.listeners {

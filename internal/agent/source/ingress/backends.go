@@ -84,7 +84,8 @@ func (b *builder) reportNodePortBypass(backends []v1alpha1.RouteBackend) {
 }
 
 // resolveBackend returns the backend for a Service port, which has no port if it cannot be used. If the
-// Service has no usable node port, it creates or updates a companion Service in the tenant cluster.
+// Service has no usable node port, it creates or updates a companion: an extra NodePort Service in the
+// tenant cluster, through which the proxies reach the same Pods.
 func (b *builder) resolveBackend(ctx context.Context, name string, ref networkingv1.IngressServiceBackend) (v1alpha1.RouteBackend, error) {
 	svc, err := syncer.Get[*v1.Service](ctx, b.Tenant, syncer.Key{Namespace: b.key.Namespace, Name: ref.Name})
 	if err != nil {
@@ -210,7 +211,13 @@ func gainsNodePort(route *v1alpha1.Route, port int32) bool {
 	return !routing.UsesNodePort(route, port)
 }
 
-// companionOwners returns the Ingresses that use svc, if it is a companion.
+// companionOwners returns the Ingresses that use svc if it is a companion: a NodePort Service that the
+// agent creates for a backend without a usable node port. The agent reconciles those Ingresses when
+// the companion changes, and indexes companions by them for releaseCompanions.
+//
+// Ingresses in the companion's namespace are its owners. Owner references cannot cross namespaces, so
+// annotations record the other users. One of those can be classUser, which stands for the
+// IngressClasses and is not an Ingress.
 func companionOwners(svc metav1.Object) []syncer.Key {
 	if svc.GetLabels()[routing.LabelBackend] == "" {
 		return nil

@@ -183,6 +183,8 @@ func nameConflictMessage(name string) string {
 // Desired returns the hub objects for s, and a function that reports the result of writing them in the Service's
 // status. l is the existing LoadBalancer, or nil. If l belongs to another Service, nothing is written to the hub, and
 // s reports a name conflict.
+//
+// Once the change is complete, the function also records its duration in the propagation metric.
 func (r *adapter) Desired(
 	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot,
 ) (syncer.Objects, syncer.ReportFunc, error) {
@@ -198,10 +200,13 @@ func (r *adapter) Desired(
 	}
 	set, err := r.objects(ctx, s, l, &want, snapshot)
 	if l == nil && lacksInternalClass(want.Problems) {
+		// The Service must be internal, and another class could give it a public address.
 		set = syncer.Objects{}
 	}
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		p, state := res.Problem, want.forwarding.state
+		// If the write switches the forwarding mode, the conditions of l still describe the old
+		// mode, and must not be reported as current.
 		l := beforeModeChange(l, state)
 		switch {
 		case p != nil:
@@ -221,10 +226,14 @@ func (r *adapter) Desired(
 				External: p.Reason != clusterv1.ReasonInvalid,
 			})
 		case res.RequeueAfter == 0 && state.spec() != clusterv1.ForwardingProbeDirect:
+			// No write is pending, and the proxies are not still testing whether direct forwarding
+			// works. The conditions of l therefore tell whether the change is complete.
 			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
 		wait, err := r.report(ctx, s, l, state, want.Problems)
 		if len(want.Spec.ExcludedAddresses) > 0 {
+			// During a migration, s must not get the addresses that other Services still show.
+			// Their changes do not reconcile s, so poll to keep that list current.
 			wait = syncer.Soonest(wait, recheckInterval)
 		}
 		return wait, err
@@ -258,6 +267,8 @@ func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 	return finalizer == "" && serviceclaim.HasOwnerAnnotation(s) || finalizer == serviceclaim.OwnFinalizer && serviceclaim.HasSharedFinalizer(s)
 }
 
+// ClearStatus removes the agent's condition and addresses from a Service whose LoadBalancer is being
+// deleted. If the condition reports that the deletion is stuck, it leaves that to RemoveFinalizer.
 func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
 	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
 		return nil // The report of a stuck deletion stays until RemoveFinalizer.
@@ -265,6 +276,8 @@ func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
 	return r.clearStatus(ctx, s)
 }
 
+// clearStatus calls removeStatus while s still has the agent's finalizer. It does nothing if s will
+// disappear together with that finalizer, or if the finalizer must go first (clearsStatusLast).
 func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	finalizer := r.filter.OwnedFinalizer(s)
 	remains := s.DeletionTimestamp == nil || slices.ContainsFunc(s.Finalizers, func(f string) bool { return f != finalizer })
@@ -275,8 +288,14 @@ func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	return r.removeStatus(ctx, s, finalizer)
 }
 
-// RemoveFinalizer removes the agent's finalizer and annotation from a Service that it no longer serves. If
-// another controller may also serve s, it clears the status only afterward; see clearsStatusLast.
+// RemoveFinalizer removes the agent's finalizer and annotation from a Service whose hub objects are
+// gone. ClearStatus has usually removed the agent's status by then. Two cases are left:
+//
+//   - The status reported a stuck deletion, which had to stay visible until now. It is cleared
+//     before the finalizer.
+//   - Another controller may also serve s. The status is then cleared after the finalizer, even if
+//     the deletion was stuck. In the opposite order, a retry could mistake that controller's
+//     finalizer for the agent's, and remove it.
 func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
 		if err := r.clearStatus(ctx, s); err != nil {
@@ -290,8 +309,8 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 	return r.removeStatus(ctx, s, finalizer)
 }
 
-// Forget drops what the agent remembers in memory about a Service that no longer exists. It changes nothing in
-// either cluster.
+// Forget drops what the agent remembers in memory about a Service that no longer exists, or that it no
+// longer serves. It changes nothing in either cluster.
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.withdrawn.Delete(key)
@@ -381,8 +400,8 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	return want, err
 }
 
-// finishPropagation records how long a Service change took to reach the proxies. Failed changes are
-// not recorded.
+// finishPropagation records in a metric how long a Service change took to reach the proxies. Observe
+// started that measurement. It continues while v is transient, and is dropped if v is a failure.
 func (r *adapter) finishPropagation(s *v1.Service, v Outcome) {
 	switch v.Status {
 	case metav1.ConditionTrue:
