@@ -388,7 +388,8 @@ func (r *Report) checkTenantCluster(f *Facts) {
 	case f.Tenants[i].Status.ClusterUID != x.UID:
 		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.Broken,
 			Message: fmt.Sprintf("wrong cluster: the Tenant is bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
-			Fix:     fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
+			Fix: fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s",
+				diagnostic.Argument(x.Tenant, "TENANT"), v1alpha1.AnnotationClusterUID, diagnostic.Argument(x.UID, "UID"))})
 	default:
 		r.add(Result{Area: areaTenant, Object: "Tenant " + f.Tenants[i].Name, State: output.OK, Message: "the Tenant is bound to this cluster"})
 	}

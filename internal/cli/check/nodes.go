@@ -126,7 +126,7 @@ func unreachableFix(f *Facts, namespace string) string {
 func explainCommand(f *Facts, namespace, target string) string {
 	g, _ := inspect.FindTarget(f.Objects, namespace, target)
 	if inspect.IsAgentNodeGroup(g) {
-		return "fairlead explain node " + target + " --hub-namespace " + namespace
+		return "fairlead explain node " + diagnostic.Argument(target, "NODE") + " --hub-namespace " + namespace
 	}
 
 	users := inspect.SelectingLoadBalancers(f.Objects, g)

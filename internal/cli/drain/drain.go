@@ -179,7 +179,7 @@ func drainBlocker(o *inspect.Objects, p targetRef) (text, fix string) {
 	case !g.IsDraining(p.index) && generatedFrom(g) != "":
 		return name + ": waiting for the manager to start the drain", explainHint(g)
 	case !g.IsDraining(p.index):
-		return name + ": waiting for the agent to sync the drain to the hub", "Check the tenant's agent: fairlead explain node " + name
+		return name + ": waiting for the agent to sync the drain to the hub", "Check the tenant's agent: fairlead explain node " + diagnostic.Argument(name, "NODE")
 	case !hasCurrentStatus(g) || m == nil || m.State != inspect.TargetDraining && m.State != inspect.TargetDrained:
 		return name + ": waiting for the manager to report drain progress", "Check the manager: fairlead status"
 	case m.State == inspect.TargetDraining:

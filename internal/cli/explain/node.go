@@ -146,6 +146,7 @@ func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *
 func drainStage(o *inspect.Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) output.Stage {
 	r := output.Stage{Name: "drain", State: output.Waiting, Message: "a drain was requested"}
 	_, group := g.Annotations[clusterv1.DisabledAnnotation]
+	target := diagnostic.Argument(g.Spec.Targets[i].Name, "NAME")
 	switch {
 	case group:
 		r.Message = fmt.Sprintf("TargetGroup %s/%s has the annotation %s", g.Namespace, g.Name, clusterv1.DisabledAnnotation)
@@ -154,9 +155,9 @@ func drainStage(o *inspect.Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i i
 		r.Message, r.Fix = fmt.Sprintf("TargetGroup %s/%s is being deleted", g.Namespace, g.Name), "No action is needed if the deletion is intended."
 	case !inspect.IsAgentNodeGroup(g):
 		r.Message = "the TargetGroup sets the target's state to Draining"
-		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s %s -n %s --undo", g.Name, g.Spec.Targets[i].Name, g.Namespace)
+		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s %s -n %s --undo", g.Name, target, g.Namespace)
 	default:
-		r.Fix = fmt.Sprintf("To undo the drain, run fairlead drain node %s --undo. This does not stop a drain that the cluster autoscaler started.", g.Spec.Targets[i].Name)
+		r.Fix = fmt.Sprintf("To undo the drain, run fairlead drain node %s --undo. This does not stop a drain that the cluster autoscaler started.", target)
 		if n != nil {
 			r.Message = "the cluster autoscaler has tainted the Node for removal"
 			if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled {

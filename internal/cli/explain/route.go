@@ -257,7 +257,8 @@ func describeInTenant(kind string, key types.NamespacedName) string {
 	if kind == inspect.KindIngress {
 		reportedIn = "events"
 	}
-	command := fmt.Sprintf("kubectl describe %s %s -n %s", strings.ToLower(kind), key.Name, key.Namespace)
+	command := fmt.Sprintf("kubectl describe %s %s -n %s", diagnostic.Argument(strings.ToLower(kind), "KIND"),
+		diagnostic.Argument(key.Name, "NAME"), diagnostic.Argument(key.Namespace, "NAMESPACE"))
 	return fmt.Sprintf("Run %s in the tenant cluster. Its %s give the cause.", command, reportedIn)
 }
 

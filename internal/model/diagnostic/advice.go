@@ -2,9 +2,23 @@ package diagnostic
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
+
+// plainArgument matches the words that neither a shell nor a flag parser interprets.
+var plainArgument = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]*$`)
+
+// Argument returns value for use in a suggested command, or placeholder if it is unsafe there.
+// Administrators paste such commands into a shell, and a tenant can choose some values freely,
+// such as the name of a target. Quoting would not help against a value like --kubeconfig=FILE.
+func Argument(value, placeholder string) string {
+	if !plainArgument.MatchString(value) {
+		return placeholder
+	}
+	return value
+}
 
 // GrantPermissions tells a hub administrator how to give the manager one of its optional sets of
 // RBAC permissions, such as "dns". The result is a clause in lower case.
