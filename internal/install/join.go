@@ -454,6 +454,10 @@ func (c *Cluster) podProblem(ctx context.Context, pod *corev1.Pod) string {
 				return problem
 			}
 		}
+		// Between two back-offs, a crashing container is briefly running or terminated.
+		if container.RestartCount > 0 && !container.Ready && pod.DeletionTimestamp == nil {
+			return fmt.Sprintf("its container has restarted; for the cause, run: kubectl -n %s logs --previous %s", pod.Namespace, pod.Name)
+		}
 	}
 	return ""
 }

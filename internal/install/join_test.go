@@ -274,6 +274,7 @@ func TestWaitForAgentSaysWhyPodIsNotReady(t *testing.T) {
 		"its Pods are starting":                 {},
 		"its Pod cannot be scheduled: no nodes": {Conditions: []corev1.PodCondition{unschedulable}},
 		"ErrImagePull: not found":               {ContainerStatuses: []corev1.ContainerStatus{{Name: "agent", State: pullFailure}}},
+		"its container has restarted":           {ContainerStatuses: []corev1.ContainerStatus{{Name: "agent", RestartCount: 2}}},
 	} {
 		t.Run(want, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
