@@ -32,7 +32,7 @@ func NewLogger(w io.Writer, o LogOptions) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(o.Level)); err != nil {
 		return nil, fmt.Errorf("--log-level: %w", err)
 	}
-	h := &slog.HandlerOptions{Level: level}
+	h := &slog.HandlerOptions{Level: level, ReplaceAttr: nameEventSource}
 	switch o.Format {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, h)), nil
@@ -40,4 +40,16 @@ func NewLogger(w io.Writer, o LogOptions) (*slog.Logger, error) {
 		return slog.New(slog.NewTextHandler(w, h)), nil
 	}
 	return nil, fmt.Errorf("--log-format %q: must be text or json", o.Format)
+}
+
+// nameEventSource logs the source of a watch by its name. controller-runtime passes the whole source, which
+// contains functions, so the JSON handler would print an encoding error in its place.
+func nameEventSource(_ []string, a slog.Attr) slog.Attr {
+	if a.Key != "source" {
+		return a
+	}
+	if source, ok := a.Value.Any().(fmt.Stringer); ok {
+		return slog.String(a.Key, source.String())
+	}
+	return a
 }
