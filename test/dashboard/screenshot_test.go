@@ -3,22 +3,14 @@
 package dashboard
 
 import (
-	"fmt"
 	"net/netip"
 	"os/exec"
 	"testing"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/browser"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/traffic"
-	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/util/cert"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // TestHealthyFleetShowsNoWarnings is also the source of docs/images/dashboard.png.
@@ -30,7 +22,7 @@ func TestHealthyFleetShowsNoWarnings(t *testing.T) {
 	for _, tenant := range f.Tenants {
 		shop, err := f.ServeIngress(ctx, tenant)
 		kubetest.Must(t, err)
-		assignShopHost(t, f, tenant)
+		kubetest.Must(t, f.AssignIngressHost(ctx, tenant))
 		kubetest.Must(t, f.ApplyExample(ctx, tenant.Cluster, "web.yaml"))
 		web, err := f.WaitForService(ctx, tenant, "web")
 		kubetest.Must(t, err)
@@ -55,28 +47,4 @@ func TestHealthyFleetShowsNoWarnings(t *testing.T) {
 	b.Resize(height.Result.Value)
 	b.Run(`document.querySelector("main").scrollIntoView()`)
 	b.Screenshot("fleet")
-}
-
-// assignShopHost gives the example Ingress a delegated host and a certificate. Without them, it is degraded.
-func assignShopHost(t *testing.T, f *fleet.Fleet, tenant *fleet.Tenant) {
-	ctx := t.Context()
-	host := "shop." + tenant.Name() + ".example.com"
-	owner := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant.Name()}}
-	delegation := fmt.Appendf(nil, `{"spec":{"hostnames":[%q]}}`, host)
-	kubetest.Must(t, f.Hub.API.Patch(ctx, owner, client.RawPatch(types.MergePatchType, delegation)))
-
-	chain, key, err := cert.GenerateSelfSignedCertKey(host, nil, nil)
-	kubetest.Must(t, err)
-	kubetest.Must(t, tenant.API.Create(ctx, &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Namespace: corev1.NamespaceDefault, Name: "shop-tls"},
-		Type:       corev1.SecretTypeTLS,
-		Data:       map[string][]byte{corev1.TLSCertKey: chain, corev1.TLSPrivateKeyKey: key},
-	}))
-
-	ingress := &networkingv1.Ingress{}
-	kubetest.Must(t, tenant.API.Get(ctx, client.ObjectKey{Namespace: corev1.NamespaceDefault, Name: "shop"}, ingress))
-	patch := client.MergeFrom(ingress.DeepCopy())
-	ingress.Spec.Rules[0].Host = host
-	ingress.Spec.TLS[0].Hosts = []string{host}
-	kubetest.Must(t, tenant.API.Patch(ctx, ingress, patch))
 }

@@ -44,6 +44,9 @@ func Run(ctx context.Context, o Options) error {
 		if err != nil {
 			return err
 		}
+		if err := f.AssignIngressHost(ctx, f.Tenants[0]); err != nil {
+			return err
+		}
 		printInstructions(out, f, ingress)
 		keys := &keyHandler{Fleet: f, out: out}
 		var listener sync.WaitGroup

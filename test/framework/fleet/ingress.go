@@ -15,6 +15,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/util/cert"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -95,4 +96,37 @@ func (f *Fleet) ServeIngress(ctx context.Context, t *Tenant) (Ingress, error) {
 		return nil
 	})
 	return out, err
+}
+
+// AssignIngressHost gives the Ingress of ServeIngress a host that the hub delegates to the tenant, and a
+// certificate. Without them, only the generated hostname works, and the Ingress reports a warning.
+func (f *Fleet) AssignIngressHost(ctx context.Context, t *Tenant) error {
+	host := "shop." + t.Name() + ".example.com"
+	owner := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.Name()}}
+	delegation := fmt.Appendf(nil, `{"spec":{"hostnames":[%q]}}`, host)
+	if err := f.Hub.API.Patch(ctx, owner, client.RawPatch(types.MergePatchType, delegation)); err != nil {
+		return err
+	}
+
+	chain, key, err := cert.GenerateSelfSignedCertKey(host, nil, nil)
+	if err != nil {
+		return err
+	}
+	secret := &v1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: v1.NamespaceDefault, Name: "shop-tls"},
+		Type:       v1.SecretTypeTLS,
+		Data:       map[string][]byte{v1.TLSCertKey: chain, v1.TLSPrivateKeyKey: key},
+	}
+	if err := t.API.Create(ctx, secret); err != nil {
+		return err
+	}
+
+	ingress := &networkingv1.Ingress{}
+	if err := t.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: "shop"}, ingress); err != nil {
+		return err
+	}
+	patch := client.MergeFrom(ingress.DeepCopy())
+	ingress.Spec.Rules[0].Host = host
+	ingress.Spec.TLS[0].Hosts = []string{host}
+	return t.API.Patch(ctx, ingress, patch)
 }
