@@ -29,8 +29,8 @@ func ProxyViews(o *Objects, pool string) []*proxystate.Proxy {
 }
 
 // ProxyView combines p with its Lease and ProxyReports into the proxystate.Proxy that the manager also
-// evaluates, so that commands reach the same conclusions. A command cannot watch the Lease, so it judges
-// liveness by the renewal time.
+// evaluates, so that commands reach the same conclusions. A command cannot watch the Lease, so it uses
+// the renewal time to decide whether the proxy is live.
 func ProxyView(o *Objects, p *v1alpha1.Proxy) *proxystate.Proxy {
 	lease := o.Lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.LeaseAge(lease)

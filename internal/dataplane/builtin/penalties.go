@@ -62,7 +62,7 @@ func (p *penalties) has(a netip.AddrPort) bool {
 }
 
 // expire forgets the recent failures of the given targets if their time is over. It compares the time again,
-// because a target may have failed anew since the caller looked. Once no entry is left, new connections skip
+// because a target may have failed again since the caller read it. Once no entry is left, new connections skip
 // the lock.
 func (p *penalties) expire(now time.Time, keys ...netip.AddrPort) {
 	p.mu.Lock()

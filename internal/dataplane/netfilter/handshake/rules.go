@@ -118,7 +118,7 @@ func (f *Family) Sample() nft.Rule {
 }
 
 // Chains returns the chains to which the rule from Sample jumps. They record a limited number of SYNs per
-// second, whose handshakes Sampler.Read later judges. Each port has a reserved rate, so that a flood on other
+// second, whose handshakes Sampler.Read later checks. Each port has a reserved rate, so that a flood on other
 // ports cannot take all samples.
 func (f *Family) Chains() []nft.Chain {
 	target := f.ip.Destination()

@@ -61,7 +61,7 @@ func (e *targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: e.next}
 }
 
-// Observe implements backend.TargetObserver. It judges from the hub's EndpointSlices whether each target of g
+// Observe implements backend.TargetObserver. It reads from the hub's EndpointSlices whether each target of g
 // is healthy or, if it is draining, has finished. It lists the EndpointSlices only once for all groups.
 func (e *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) targetstate.TargetObservation, error) {
 	if !e.read {

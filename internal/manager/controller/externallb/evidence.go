@@ -122,7 +122,7 @@ func (e *evidence) brokeByMixing(record serviceRecord) bool {
 	return len(before) > 0 && !kept && mixesProtocols(record.ports()) && !mixesProtocols(record.Accepted)
 }
 
-// outcome judges a trial, in which new ports were added to the Service of an external load balancer. It
+// outcome evaluates a trial, in which new ports were added to the Service of an external load balancer. It
 // decides whether the load balancer has accepted the ports, or returns why it refused them. Both results are
 // zero while that is still unknown. elapsed is the age of the trial, and isRetry is true if the load balancer
 // has refused the port before.

@@ -35,7 +35,13 @@ func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, cont
 // name, and returns the remaining ClusterEndpoints. If such a ClusterEndpoint matches the current
 // endpoint of c, pruneStale assigns it to c instead, because c may be the same Cluster restored
 // from a backup with a new UID.
-func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) pruneStale(
+	ctx context.Context,
+	c *unstructured.Unstructured,
+	infra, control contract.Reference,
+	lbs *loadBalancerSet,
+	all []clusterv1.ClusterEndpoint,
+) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {
 		e := &all[i]

@@ -265,7 +265,11 @@ func (r *Reconciler) updateLoadBalancers(ctx context.Context, lbs *loadBalancerS
 
 // updateLoadBalancerStatus sets the EndpointPublished condition on the LoadBalancers that serve the
 // control plane and removes it from those that no longer do.
-func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, lbs *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
+func (r *Reconciler) updateLoadBalancerStatus(
+	ctx context.Context,
+	lbs *loadBalancerSet,
+	conditionFor func(*clusterv1.LoadBalancer) metav1.Condition,
+) error {
 	for _, l := range lbs.controlPlane {
 		if l.Name == lbs.named && lbs.namedIsReportedByOther {
 			continue // Otherwise, each write would make the other Cluster's reconcile revert it.
