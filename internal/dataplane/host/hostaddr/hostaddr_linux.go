@@ -112,7 +112,8 @@ func dump(c *nl.Conn, owners []Owner) (map[netip.Addr]bool, error) {
 	return out, nil
 }
 
-// Add adds an address to the host. It returns nil if the address already exists.
+// Add adds an address to the host, which accepts packets for it when Add returns. It returns nil if the
+// address already exists.
 func (o Owner) Add(a netip.Addr) error {
 	index, err := interfaceFor(a)
 	if err != nil {
@@ -121,8 +122,10 @@ func (o Owner) Add(a netip.Addr) error {
 
 	err = o.change(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, index, a)
 	switch {
-	case err == nil, errors.Is(err, unix.EEXIST):
+	case errors.Is(err, unix.EEXIST):
 		return nil
+	case err == nil:
+		return waitUntilLocal(a)
 	case index != loopback && errors.Is(err, unix.EACCES):
 		return fmt.Errorf("interface %[1]s has IPv6 disabled, and on lo, Cilium would serve node ports on %[2]s; "+
 			"set net.ipv6.conf.%[1]s.disable_ipv6=0", ciliumInterface, a)
