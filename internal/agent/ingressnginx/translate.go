@@ -99,6 +99,7 @@ func translateIngress(in Input) *translation {
 		t.addHost(in, plan)
 	}
 
+	streamUnlimitedBodies(t.hosts)
 	t.dropExcessHosts()
 	switch {
 	case in.Canary != nil || len(plans) == 0:

@@ -44,7 +44,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         rank: 7
         tieBreaker: /office
@@ -74,8 +73,7 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      path:
+    - path:
         rank: 8
         tieBreaker: /invalid
         type: RegularExpression
@@ -108,7 +106,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -132,8 +129,7 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      path:
+    - path:
         rank: 8
         tieBreaker: /rewrite
         type: RegularExpression
@@ -158,8 +154,7 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      path:
+    - path:
         rank: 4
         tieBreaker: /two
         type: RegularExpression
@@ -186,8 +181,7 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      deniedSourceRanges:
+    - deniedSourceRanges:
       - 10.0.0.0/8
       path:
         rank: 4

@@ -45,7 +45,6 @@ spec:
     owner: shop
     rules:
     - backend: h2c:8082
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -110,7 +109,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -151,12 +149,10 @@ spec:
       weight: 1
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -210,7 +206,6 @@ spec:
     owner: shop
     rules:
     - backend: pods:80
-      bufferBody: true
       path:
         type: Prefix
         value: /

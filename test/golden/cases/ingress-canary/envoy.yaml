@@ -1517,9 +1517,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1540,9 +1537,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1562,9 +1556,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1605,9 +1596,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1631,9 +1619,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1653,9 +1638,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1679,9 +1661,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1705,9 +1684,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1732,9 +1708,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1759,9 +1732,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1784,9 +1754,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1806,9 +1773,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1969,9 +1933,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1992,9 +1953,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2014,9 +1972,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2057,9 +2012,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2083,9 +2035,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2105,9 +2054,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2131,9 +2077,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2157,9 +2100,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2184,9 +2124,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2211,9 +2148,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2236,9 +2170,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2258,9 +2189,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:

@@ -50,7 +50,6 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -61,7 +60,6 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -73,7 +71,6 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
-      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -85,7 +82,6 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -98,7 +94,6 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
-      bufferBody: true
       canary: true
       path:
         type: Prefix
@@ -134,7 +129,6 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -173,7 +167,6 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -203,8 +196,7 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      canary: true
+    - canary: true
       path:
         type: Prefix
         value: /admin
@@ -239,28 +231,24 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /cart
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /search
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /admin

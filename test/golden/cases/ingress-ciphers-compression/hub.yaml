@@ -45,7 +45,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       compression:
         encodings:
         - gzip
@@ -85,7 +84,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       compression:
         encodings:
         - br

@@ -53,7 +53,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Exact
         value: /.well-known/acme-challenge/token
@@ -106,7 +105,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -124,7 +122,6 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
-      bufferBody: true
       path:
         type: Exact
         value: /healthz

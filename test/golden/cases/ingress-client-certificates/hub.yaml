@@ -62,7 +62,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       clientAuth: true
       path:
         type: Prefix
@@ -97,7 +96,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -123,8 +121,7 @@ spec:
     - closed.example.com
     owner: shop
     rules:
-    - bufferBody: true
-      clientAuth: true
+    - clientAuth: true
       path:
         type: Prefix
         value: /api
@@ -158,7 +155,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -192,7 +188,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /.well-known/acme-challenge/token

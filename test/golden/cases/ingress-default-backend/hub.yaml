@@ -45,13 +45,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       redirectToHTTPS: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
   - owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
@@ -86,12 +84,10 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
-      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1

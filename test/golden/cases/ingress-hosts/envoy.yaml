@@ -1527,9 +1527,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1541,20 +1538,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -1611,10 +1600,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 400
     match:
@@ -1631,9 +1616,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1645,20 +1627,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -1686,10 +1660,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - hostless.lb.example.com
   name: host
@@ -1710,9 +1680,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1724,10 +1691,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -1757,9 +1720,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1771,20 +1731,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1808,20 +1760,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop-3h554sdytc.lb.example.com
   name: host
@@ -1841,10 +1785,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop.example.com
   name: host
@@ -1864,20 +1804,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop.lb.example.com
   name: host
@@ -1897,10 +1829,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -2022,9 +1950,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2036,20 +1961,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -2097,10 +2014,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 400
     match:
@@ -2117,9 +2030,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2131,20 +2041,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /listed
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -2167,10 +2069,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - hostless.lb.example.com
   name: host
@@ -2186,9 +2084,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2200,10 +2095,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -2228,9 +2119,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2242,20 +2130,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/listed-2oy3fkkwud
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -2274,20 +2154,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop-3h554sdytc.lb.example.com
   name: host
@@ -2302,10 +2174,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop.example.com
   name: host
@@ -2320,20 +2188,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop.lb.example.com
   name: host
@@ -2348,10 +2208,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod

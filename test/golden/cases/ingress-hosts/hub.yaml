@@ -50,7 +50,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -61,7 +60,6 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /status
@@ -69,7 +67,6 @@ spec:
   - owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /status
@@ -108,12 +105,10 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /listed
@@ -121,7 +116,6 @@ spec:
   - owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /listed
@@ -153,7 +147,6 @@ spec:
     owner: blog
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -164,7 +157,6 @@ spec:
     owner: blog
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -202,7 +194,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -212,7 +203,6 @@ spec:
     owner: shop
     rules:
     - backend: api:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -223,7 +213,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /

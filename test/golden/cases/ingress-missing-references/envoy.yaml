@@ -1517,10 +1517,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - missing.example.com
   name: host
@@ -1540,10 +1536,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - shop.example.com
   name: host
@@ -1574,9 +1566,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1663,10 +1652,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1826,9 +1811,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1915,10 +1897,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig

@@ -44,28 +44,22 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
-    - bufferBody: true
-      path:
+    - path:
         type: Prefix
         value: /missing
-    - bufferBody: true
-      path:
+    - path:
         type: Prefix
         value: /port
-    - bufferBody: true
-      path:
+    - path:
         type: Prefix
         value: /udp
-    - bufferBody: true
-      path:
+    - path:
         type: Prefix
         value: /external
-    - bufferBody: true
-      path:
+    - path:
         type: Prefix
         value: /bucket
     strictTransportSecurity: max-age=31536000; includeSubDomains
@@ -96,7 +90,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -107,7 +100,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /

@@ -1527,10 +1527,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - '*.example.com'
   name: host
@@ -1579,10 +1575,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 400
     match:
@@ -1599,10 +1591,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - blog.example.com
   name: host
@@ -1623,9 +1611,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1637,10 +1622,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -1669,9 +1650,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1683,20 +1661,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/site-t7itcgc6iq
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1822,10 +1792,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - '*.example.com'
   name: host
@@ -1865,10 +1831,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 400
     match:
@@ -1885,10 +1847,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - blog.example.com
   name: host
@@ -1904,9 +1862,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1918,10 +1873,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -1945,9 +1896,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1959,20 +1907,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30082-b452ad94637ce6923d87d6f144e776e3
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/site-t7itcgc6iq
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig

@@ -44,7 +44,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /api
@@ -76,7 +75,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -106,7 +104,6 @@ spec:
   - owner: rival
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -138,7 +135,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -170,7 +166,6 @@ spec:
     owner: rival
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /

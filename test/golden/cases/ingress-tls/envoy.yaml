@@ -3556,9 +3556,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -3575,10 +3572,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - direct_response:
       status: 404
     match:
@@ -3616,10 +3609,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - blog.example.com
   name: host
@@ -3639,9 +3628,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -3653,20 +3639,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -3690,9 +3668,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -3704,20 +3679,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -3741,9 +3708,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -3755,20 +3719,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -3800,9 +3756,6 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -3814,30 +3767,18 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -4150,9 +4091,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -4164,10 +4102,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       path_separated_prefix: /preview
     name: prod/wildcard-lhzwxorurj
@@ -4201,9 +4135,6 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -4215,10 +4146,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/shop-bnsvh5bsiz

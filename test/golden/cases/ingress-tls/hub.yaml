@@ -44,7 +44,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -78,7 +77,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -111,13 +109,11 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
       redirectToHTTPS: true
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /.well-known/acme-challenge/token
@@ -129,7 +125,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -141,7 +136,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -175,7 +169,6 @@ spec:
     owner: shop
     rules:
     - backend: web:80
-      bufferBody: true
       path:
         type: Prefix
         value: /preview
