@@ -78,7 +78,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v.NodeExcluded = p.IsNodeExcluded()
 	v.Draining = p.Spec.Draining
 	v.Tunnel = p.Status.Tunnel
-	v.Fitness = p.Status.Fitness
+	v.Fitness = fitnessOf(p)
 	v.Impaired = verdict.FromStatus(p.Status.ImpairedAddresses)
 	v.ExternalTraffic = p.ExternalTraffic()
 	if a := p.Status.Announcement; a != nil {
@@ -132,6 +132,18 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		}
 	}
 	return v
+}
+
+// fitnessOf uses the Ready condition if the proxy's version reports no fitness, or one that this version lacks.
+func fitnessOf(p *v1alpha1.Proxy) v1alpha1.ProxyFitness {
+	switch p.Status.Fitness {
+	case v1alpha1.ProxyFit, v1alpha1.ProxyFailing, v1alpha1.ProxyStopping:
+		return p.Status.Fitness
+	}
+	if p.Status.Phase == v1alpha1.ProxyServing && meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionReady) {
+		return v1alpha1.ProxyFailing
+	}
+	return ""
 }
 
 // parseAddresses skips invalid and unspecified addresses.
