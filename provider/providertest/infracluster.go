@@ -141,9 +141,6 @@ func forceReconcile(p *fixture, o provider.Object) {
 // control plane. The controller must keep updating the targets of existing load balancers. It must
 // not create new ones, because they could get the wrong endpoint.
 func testRoleUnknown(p *fixture) {
-	if !p.restricted() {
-		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")
-	}
 	const name = "unread"
 	o, l, g := p.createReady(name, p.Targets[0], p.Targets[1])
 	joinCluster := func(l *clusterv1.LoadBalancer) {

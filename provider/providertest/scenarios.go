@@ -14,6 +14,23 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
+// These scenarios do not apply to every Suite.
+const (
+	roleUnknownScenario = "creates nothing if the role is unknown"
+	unsupportedScenario = "rejects unsupported features"
+)
+
+// unmetRequirement returns what the Suite lacks for a scenario to apply, or "".
+func (g *environment) unmetRequirement(scenario string) string {
+	switch {
+	case scenario == roleUnknownScenario && !g.restricted():
+		return "a Suite.ControllerConfig with restricted permissions"
+	case scenario == unsupportedScenario && g.Options.Supports.SCTP:
+		return "a provider without SCTP support"
+	}
+	return ""
+}
+
 // scenarios holds the conformance tests by name.
 var scenarios = map[string]func(*fixture){
 	"waits for the endpoint to propagate":        testEndpointPropagation,
@@ -35,8 +52,8 @@ var scenarios = map[string]func(*fixture){
 	"syncs targets after a rejected update":      testRejectedUpdate,
 	"uses credentialRef":                         testCredentialRef,
 	"inherits InfraCluster credentials":          testInheritedCredentials,
-	"creates nothing if the role is unknown":     testRoleUnknown,
-	"rejects unsupported features":               testUnsupported,
+	roleUnknownScenario:                          testRoleUnknown,
+	unsupportedScenario:                          testUnsupported,
 	"enforces Tenant quota and suspension":       testTenant,
 	"uses the class drain timeout":               testClassDrainTimeout,
 }
@@ -321,9 +338,6 @@ func testCredentialRef(p *fixture) {
 // testUnsupported checks that a feature that the provider does not declare, here SCTP, is reported as
 // NotSupported without a call to Ensure.
 func testUnsupported(p *fixture) {
-	if p.Options.Supports.SCTP {
-		p.t.Skip("requires a provider without SCTP support")
-	}
 	e := p.Endpoint()
 	o, l := p.newObjects("unsupported", &e)
 	l.Spec.Ports = []clusterv1.Port{{Port: e.Port, TargetPort: p.TargetPort, Protocol: clusterv1.ProtocolSCTP}}

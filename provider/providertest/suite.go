@@ -112,6 +112,10 @@ func (s Suite) Run(t *testing.T) {
 			if len(s.Only) > 0 && !slices.Contains(s.Only, name) {
 				continue
 			}
+			if requirement := g.unmetRequirement(name); requirement != "" {
+				t.Logf("the scenario %q does not apply, because it needs %s", name, requirement)
+				continue
+			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				scenario(g.newFixture(t))
