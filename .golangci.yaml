@@ -63,6 +63,7 @@ linters:
             - fairlead.dev/fairlead/internal/model/capi/endpoint
             - fairlead.dev/fairlead/internal/model/diagnostic
             - fairlead.dev/fairlead/internal/model/proxystate
+            - fairlead.dev/fairlead/internal/model/skew
             - fairlead.dev/fairlead/internal/model/tenancy
           deny:
             - pkg: fairlead.dev/fairlead/internal

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
@@ -32,7 +33,8 @@ type defaults struct {
 	tenantName string
 	log        *slog.Logger
 	synced     atomic.Bool
-	// changed is called when the Tenant is bound to another cluster or reports a hub restore.
+	// changed is called when the Tenant is bound to another cluster, reports a hub restore, or gains or loses
+	// a setting that this version lacks.
 	changed func()
 	// tenant is the last copy that was read. It outlives its ConfigMap, whose deletion must not affect traffic.
 	tenant  atomic.Pointer[v1alpha1.Tenant]
@@ -84,7 +86,10 @@ func (d *defaults) observeTenant(configMap any) {
 	if old == nil || specChanged(old, next) {
 		d.notify()
 	}
-	if old != nil && (old.BoundClusterUID() != next.BoundClusterUID() || old.Status.HubEpoch != next.Status.HubEpoch) {
+	if old == nil {
+		return
+	}
+	if old.BoundClusterUID() != next.BoundClusterUID() || old.Status.HubEpoch != next.Status.HubEpoch || !skew.SameEffect(old, next) {
 		d.changed()
 	}
 }
@@ -96,7 +101,7 @@ func (d *defaults) updateClass(old, next any) {
 }
 
 func specChanged(old, next client.Object) bool {
-	return old.GetGeneration() != next.GetGeneration() || old.GetUID() != next.GetUID()
+	return old.GetGeneration() != next.GetGeneration() || old.GetUID() != next.GetUID() || !skew.SameEffect(old, next)
 }
 
 // notify signals all subscribers of SettingsChanged without blocking. A pending signal also covers this change.

@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	apply "k8s.io/client-go/applyconfigurations/coordination/v1"
 	"k8s.io/client-go/rest"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -228,6 +229,9 @@ func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int
 	}
 	if kinds := c.watches.AnnotationValue(); kinds != "" {
 		annotations[watchhealth.Annotation] = kinds
+	}
+	if setting := ptr.Deref(c.unknownSetting.Load(), ""); setting != "" {
+		annotations[v1alpha1.AnnotationAgentLacks] = setting
 	}
 	now := metav1.NewMicroTime(time.Now().Truncate(time.Microsecond))
 	a := apply.Lease(v1alpha1.AgentLease, c.namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -39,6 +40,8 @@ type Registrar struct {
 	log                             *slog.Logger
 	watches                         *watchhealth.Monitor
 	waitReason                      atomic.Pointer[string]
+	// unknownSetting is the path of a field in the last Tenant read that this version lacks, or "".
+	unknownSetting atomic.Pointer[string]
 	// hubProber is shared by all of the agent's hub clients.
 	hubProber *apiretry.Prober
 }
@@ -230,6 +233,7 @@ func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout
 	}); err != nil {
 		return s, fmt.Errorf("reading the manager's copy of Tenant %s in the hub: %w", c.tenantName, err)
 	}
+	c.unknownSetting.Store(new(skew.UnknownOf(l.tenant.value.Tenant).Setting()))
 	if err := l.hubUID.get(l, func() (string, error) {
 		uid, err := clusterUID(ctx, c.hub)
 		if apierrors.IsForbidden(err) {

@@ -24,11 +24,14 @@ import (
 	"fairlead.dev/fairlead/internal/agent/traffic"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -85,6 +88,7 @@ type Options struct {
 func ManagerOptions(o Options, m manager.Options) manager.Options {
 	timeout := shutdownTimeout
 	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache(o)
+	m.NewCache = skewclient.NewCache(skew.Agent, metav1.NamespaceAll)
 	m.Cache.DefaultWatchErrorHandler = o.Watches.HandleError
 	if o.SetupMachines != nil {
 		m.MapperProvider = newManagementRESTMapper
@@ -115,6 +119,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	hubConfig := c.hubProber.WithReconnect(onReconnect(apiretry.WithRetryAfter(o.Hub), l.renewNow))
 	hub, err := cluster.New(hubConfig, func(c *cluster.Options) {
 		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, newRESTMapper, hubCache(o.HubNamespace), mgr.GetLogger()
+		c.NewCache = skewclient.NewCache(skew.Agent, o.HubNamespace)
 		c.Cache.DefaultWatchErrorHandler = o.Watches.HandleHubError
 	})
 	if err != nil {

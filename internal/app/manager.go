@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/compact"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
@@ -26,6 +27,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"fairlead.dev/fairlead/internal/model/capi/machines"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	appsv1 "k8s.io/api/apps/v1"
@@ -155,6 +157,7 @@ func newManager(
 		Scheme: scheme, Logger: logr.FromSlogHandler(o.Logger.Handler()), Cache: managerCache(), MapperProvider: newRESTMapper,
 		Metrics: metricsserver.Options{BindAddress: "0"}, HealthProbeBindAddress: "0",
 	}
+	options.NewCache = skewclient.NewCache(skew.Manager, metav1.NamespaceAll)
 	options.Cache.DefaultWatchErrorHandler = watches.HandleHubError
 	if o.ProxyPlacement.DaemonSet != "" {
 		options.Cache.ByObject[&appsv1.DaemonSet{}] = cache.ByObject{Namespaces: map[string]cache.Config{v1alpha1.ProxyPodNamespace: {}}}
@@ -290,24 +293,26 @@ func trimNode(in any) (any, error) {
 	return in, nil
 }
 
-// maxOriginLength exceeds the length of any valid origin.
-const maxOriginLength = 1024
+// maxAnnotationLength exceeds the length of any valid value of the annotations that trimTargetGroup keeps.
+const maxAnnotationLength = 1024
 
-// trimTargetGroup drops all annotations except the origin and DisabledAnnotation from cached TargetGroups,
+// trimTargetGroup drops the annotations that the manager does not read from cached TargetGroups,
 // so that tenants cannot fill the manager's memory. The hub's copy keeps its annotations, because the
 // manager never writes back a whole cached object.
 func trimTargetGroup(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
-		origin := g.Annotations[v1alpha1.AnnotationOrigin]
+		all := g.Annotations
 
 		g.Annotations = nil
 		if disabled {
 			metav1.SetMetaDataAnnotation(&g.ObjectMeta, clusterv1.DisabledAnnotation, "")
 		}
-		if origin != "" {
-			metav1.SetMetaDataAnnotation(&g.ObjectMeta, v1alpha1.AnnotationOrigin, strings.Clone(origin[:min(len(origin), maxOriginLength)]))
+		for _, key := range []string{v1alpha1.AnnotationOrigin, v1alpha1.AnnotationIgnorableFields, skew.AnnotationUnknown} {
+			if value := all[key]; value != "" {
+				metav1.SetMetaDataAnnotation(&g.ObjectMeta, key, strings.Clone(value[:min(len(value), maxAnnotationLength)]))
+			}
 		}
 	}
 	return out, err

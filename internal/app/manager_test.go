@@ -42,7 +42,7 @@ func TestManagerCacheDropsTargetGroupAnnotations(t *testing.T) {
 	}
 	ofAgent := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationOrigin: "Service/shop/" + much}}}
 	_, err := transform(ofAgent)
-	if origin := v1alpha1.OriginOf(ofAgent); err != nil || origin.Namespace != "shop" || len(origin.Name) > maxOriginLength {
+	if origin := v1alpha1.OriginOf(ofAgent); err != nil || origin.Namespace != "shop" || len(origin.Name) > maxAnnotationLength {
 		t.Errorf("got namespace %q, a name of %d bytes and error %v, want a shortened origin", origin.Namespace, len(origin.Name), err)
 	}
 	plain := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"example.com/other": much}}}

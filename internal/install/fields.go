@@ -7,10 +7,14 @@ import (
 	"path"
 	"slices"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -18,7 +22,7 @@ import (
 const maxListedFields = 20
 
 // ErrUnknownFields means that objects use the fields of another version.
-var ErrUnknownFields = errors.New("this version of Fairlead would ignore settings that may restrict access")
+var ErrUnknownFields = errors.New("this version of Fairlead lacks settings that may restrict access")
 
 // CheckAgentFields returns ErrUnknownFields if a RoutePolicy or IngressClassParameters has a field that this version
 // does not know. This version's CRDs would prune that field, which may restrict access. Kinds without a CRD pass.
@@ -30,9 +34,8 @@ func (c *Cluster) CheckAgentFields(ctx context.Context) error {
 	return c.checkFields(ctx, definitions)
 }
 
-// CheckHubFields is like CheckAgentFields for the hub administrator's objects, whose unknown fields the manager and
-// the proxies would ignore. It omits Routes and LoadBalancers, so that no agent can block a rollback. Proxies
-// refuse to serve those if they have unknown fields.
+// CheckHubFields is like CheckAgentFields for the hub administrator's objects, whose unknown fields would stop
+// traffic or be ignored. It omits Routes and LoadBalancers, so that no agent can block a rollback.
 func (c *Cluster) CheckHubFields(ctx context.Context) error {
 	definitions, err := hubCRDs("AddressPool", "DNSZone", "LoadBalancerClass", "MultiClusterService", "ProxyPool", "Tenant")
 	if err != nil {
@@ -108,6 +111,9 @@ func (c *Cluster) findUnknownFields(ctx context.Context, definition *unstructure
 
 	var problems []string
 	err := eachItem(ctx, c, list, func(o *unstructured.Unstructured) error {
+		if hasOnlyIgnorableFields(o) {
+			return nil
+		}
 		name := diagnostic.Truncate(path.Join(o.GetNamespace(), o.GetName()), maxQuotedBytes)
 		spec.visitUnknown(o.Object["spec"], "spec", func(field string) {
 			if len(problems) < maxListedFields {
@@ -120,4 +126,26 @@ func (c *Cluster) findUnknownFields(ctx context.Context, definition *unstructure
 		return nil, nil
 	}
 	return problems, err
+}
+
+// hasOnlyIgnorableFields reports whether o is a Route or LoadBalancer that has no unknown fields apart from the
+// defaults of a newer agent. Those must not block a downgrade, because the hub may have to roll that agent back.
+func hasOnlyIgnorableFields(o *unstructured.Unstructured) bool {
+	var known metav1.Object
+	switch o.GetKind() {
+	case "Route":
+		known = &v1alpha1.Route{}
+	case "LoadBalancer":
+		known = &clusterv1.LoadBalancer{}
+	default:
+		return false
+	}
+	known.SetAnnotations(o.GetAnnotations())
+
+	data, err := o.MarshalJSON()
+	if err != nil {
+		return false
+	}
+	unknown, err := skew.Find(data, known, "")
+	return err == nil && unknown.Setting() == ""
 }

@@ -141,5 +141,10 @@ func TestCRDUpdateDoesNotPruneLoadBalancers(t *testing.T) {
 		if err := f.hub.CheckCRDUpdate(f.ctx); !errors.Is(err, ErrUnknownFields) {
 			t.Errorf("got %v, want ErrUnknownFields", err)
 		}
+
+		const withDefault = `{kind: LoadBalancer, spec: {newer: true},
+			metadata: {namespace: prod, name: shop, annotations: {fairlead.dev/ignorable-fields: '{"spec.newer": {"value": "true"}}'}}}`
+		f.hub.Client = newerAPI{Client: f.hub.Client.(newerAPI).Client, manifests: []string{withDefault}}
+		f.must(f.hub.CheckCRDUpdate(f.ctx))
 	})
 }

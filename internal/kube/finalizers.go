@@ -6,6 +6,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -39,6 +40,7 @@ func patchFinalizers(ctx context.Context, c client.Client, o client.Object, chan
 	if err := c.Patch(ctx, o, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager)); err != nil {
 		return fmt.Errorf("patching finalizers of %T %s: %w", o, o.GetName(), err)
 	}
+	skew.SetUnknown(o, skew.UnknownOf(old)) // The response has replaced the cache's record.
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -45,7 +46,10 @@ func PatchStatusWithLock(ctx context.Context, c client.Client, old, next client.
 // updates the status fields that GitOps tools read. An unchanged status or a deleted object is not an error.
 func patchStatus(ctx context.Context, c client.Client, old, next client.Object, patch client.Patch) (bool, error) {
 	setHealth(next)
-	if equality.Semantic.DeepEqual(old, next) {
+	unknown := skew.UnknownOf(old)
+	if unknown.InStatus {
+		patch = replaceSection("status") // After a rollback, nothing would keep these fields up to date.
+	} else if equality.Semantic.DeepEqual(old, next) {
 		return false, nil
 	}
 	err := c.Status().Patch(ctx, next, patch, client.FieldOwner(FieldManager))
@@ -55,6 +59,9 @@ func patchStatus(ctx context.Context, c client.Client, old, next client.Object, 
 	if err != nil {
 		return false, fmt.Errorf("writing status: %w", err)
 	}
+
+	unknown.InStatus = false
+	skew.SetUnknown(next, unknown) // The response has replaced the cache's record.
 	return true, nil
 }
 

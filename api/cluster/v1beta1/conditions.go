@@ -53,8 +53,8 @@ const (
 	ReasonPending = "Pending"
 	// ReasonInvalid: a field has an invalid value; fix the field that the message names.
 	ReasonInvalid = "Invalid"
-	// ReasonNotSupported: the class does not support a field or port; remove that field or port, or
-	// use a class that supports it.
+	// ReasonNotSupported: the class or a component's version does not support a field or port; remove
+	// that field or port, use a class that supports it, or upgrade the component that the message names.
 	ReasonNotSupported = "NotSupported"
 	// ReasonNoPorts: the LoadBalancer has no ports; add one.
 	ReasonNoPorts = "NoPorts"

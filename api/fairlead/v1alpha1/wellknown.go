@@ -183,6 +183,14 @@ const (
 	// AnnotationVersion on a Lease is the Fairlead version of the agent or manager that holds the
 	// Lease.
 	AnnotationVersion = "fairlead.dev/version"
+	// AnnotationIgnorableFields lists the spec fields that an older component can ignore if it does not know
+	// them. The writer of the object sets it, or the manager if that is an administrator. Any other unknown
+	// field may restrict access, so the component refuses the traffic that depends on the object.
+	AnnotationIgnorableFields = "fairlead.dev/ignorable-fields"
+	// AnnotationAgentLacks names a setting that the agent's version does not know, such as "spec.example of
+	// the Tenant". On a LoadBalancer or Route, it makes the hub refuse the traffic. On the agent's Lease, it
+	// makes the Tenant report the setting.
+	AnnotationAgentLacks = "fairlead.dev/agent-lacks"
 	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
 	// operator can set it on a Tenant to override status.clusterUID.
 	AnnotationClusterUID = "fairlead.dev/cluster-uid"

@@ -52,3 +52,10 @@ func (p *Problems) Add(reason, format string, args ...any) {
 		*p = append(*p, problem)
 	}
 }
+
+// UnknownAnnotations returns the warning about annotations with Fairlead's prefix that this version does not read.
+func UnknownAnnotations(keys []string) string {
+	const maxListed = 5
+	return "Unknown annotations are ignored; check the spelling of " + diagnostic.List(keys, maxListed) +
+		", or upgrade the agent if they belong to a newer version"
+}

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// authCAAnnotation names a Secret with the CA certificates of the server in auth-url.
+	// AuthCAAnnotation names a Secret with the CA certificates of the server in auth-url.
 	// ingress-nginx has no equivalent.
-	authCAAnnotation = "fairlead.dev/auth-ca-secret"
-	// Unverifiable continues a sentence about auth-url with one about authCAAnnotation.
-	Unverifiable = "cannot be verified: " + authCAAnnotation + " "
+	AuthCAAnnotation = "fairlead.dev/auth-ca-secret"
+	// Unverifiable continues a sentence about auth-url with one about AuthCAAnnotation.
+	Unverifiable = "cannot be verified: " + AuthCAAnnotation + " "
 )
 
 func authCASecret(annotations map[string]string) string {
-	return strings.TrimSpace(annotations[authCAAnnotation])
+	return strings.TrimSpace(annotations[AuthCAAnnotation])
 }
 
 // parseAuthCA records the Secret whose CA verifies the server in auth-url. It rejects the Ingress if that URL cannot
@@ -51,9 +51,9 @@ func (n *Needs) ReportUnverifiedAuthenticator(ing *networkingv1.Ingress, problem
 		return
 	}
 
-	fix := "set the annotation " + authCAAnnotation
+	fix := "set the annotation " + AuthCAAnnotation
 	if InheritsAuthenticator(ing) {
-		fix = "ask the cluster's administrator for a default " + authCAAnnotation + " in the IngressClassParameters"
+		fix = "ask the cluster's administrator for a default " + AuthCAAnnotation + " in the IngressClassParameters"
 	}
 	problems.Add(feedback.ReasonAuthenticatorNotVerified, "The certificate of the authenticator %s is not verified, "+
 		"so an attacker who intercepts its connections can allow any request; %s", n.Authenticator.Host, fix)

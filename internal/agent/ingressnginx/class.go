@@ -134,7 +134,7 @@ func usesGlobalAuth(own, defaults map[string]string) bool {
 func configuresExternalAuth(key string) bool {
 	name, isAuth := strings.CutPrefix(key, Prefix+"auth-")
 	if !isAuth {
-		return key == authCAAnnotation
+		return key == AuthCAAnnotation
 	}
 	isBasic := slices.Contains([]string{"type", "secret", "secret-type", "realm"}, name)
 	return !isBasic && !strings.HasPrefix(name, "tls-") && lookUpAnnotation("auth-"+name).isKnown()

@@ -83,9 +83,9 @@ func whyNoLockedAuthenticator(defaults *settings, annotations map[string]string)
 		return "needs a default for auth-url; add that"
 	case !isService && defaults.auth.caSecret == "":
 		return "needs an auth-url for which no Ingress can answer; name a Service as NAME.NAMESPACE.svc, " +
-			"or verify an HTTPS server with a default for " + authCAAnnotation
+			"or verify an HTTPS server with a default for " + AuthCAAnnotation
 	case defaults.auth.caSecret != "" && !strings.Contains(defaults.auth.caSecret, "/"):
-		return "cannot take the CA from the namespace of each Ingress; write " + authCAAnnotation + " as NAMESPACE/NAME"
+		return "cannot take the CA from the namespace of each Ingress; write " + AuthCAAnnotation + " as NAMESPACE/NAME"
 	case hasValue(annotations, Prefix+authProxyHeaders):
 		return "cannot take " + authProxyHeaders + " from the namespace of each Ingress; use a default for auth-snippet"
 	}

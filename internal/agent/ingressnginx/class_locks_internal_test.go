@@ -129,7 +129,7 @@ func TestIngressCanAddRestrictionsToLockedClass(t *testing.T) {
 func TestLockTakesNoInputFromNamespaces(t *testing.T) {
 	verified := func(secret string) classSpec {
 		class := lockedClass(ingressv1.LockAuthenticator, globalAuthURL)
-		class.DefaultAnnotations[authCAAnnotation] = secret
+		class.DefaultAnnotations[AuthCAAnnotation] = secret
 		return class
 	}
 	if problems := ValidateClass(verified("auth/ca")); len(problems) > 0 {

@@ -12,7 +12,7 @@ func TestReferencesCoverSpecAndAnnotations(t *testing.T) {
 	ing := newIngress("a.test Prefix / app", "tls server a.test",
 		"auth-secret=web/users", "proxy-ssl-secret=backends", "auth-tls-secret=clients",
 		"default-backend=errors", "mirror-target=http://copy.test.svc$request_uri", "auth-url=http://sso.auth.svc")
-	ing.Annotations[authCAAnnotation] = "sso"
+	ing.Annotations[AuthCAAnnotation] = "sso"
 
 	if got, want := fmt.Sprint(SecretsOf(ing)), "[web/server web/users web/backends web/clients web/sso]"; got != want {
 		t.Errorf("got the Secrets %s, want %s", got, want)

@@ -6,6 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/skew"
 )
 
 func TestOnlyOwnedAnnotationsAreCleared(t *testing.T) {
@@ -31,6 +32,30 @@ func TestOnlyOwnedAnnotationsAreCleared(t *testing.T) {
 		}
 		if got := annotationsToApply(current, desired); !maps.Equal(got, c.wantApplied) {
 			t.Errorf("%s: annotationsToApply() = %v, want %v", name, got, c.wantApplied)
+		}
+	}
+}
+
+func TestObjectsAreMarkedWhileAgentLacksTenantSetting(t *testing.T) {
+	const mark = "spec.future of the Tenant"
+	newer := &v1alpha1.Tenant{}
+	skew.SetUnknown(newer, skew.Unknown{Required: "spec.future"})
+	marked := LoadBalancer("web", map[string]string{v1alpha1.AnnotationAgentLacks: mark}, clusterv1.LoadBalancerSpec{})
+
+	for name, c := range map[string]struct {
+		tenant  *v1alpha1.Tenant
+		current *clusterv1.LoadBalancer
+		want    string
+	}{
+		"unknown setting":     {tenant: newer, want: mark},
+		"setting was removed": {tenant: &v1alpha1.Tenant{}, current: marked},
+		"Tenant is not read":  {current: marked, want: mark},
+	} {
+		w := NewWriter(&Env{Defaults: fixedTenant{tenant: c.tenant}})
+		desired := LoadBalancer("web", nil, clusterv1.LoadBalancerSpec{})
+		got := skew.AgentLacks(w.withVersionAnnotations(Change{Desired: desired, Current: c.current}))
+		if got != c.want || len(desired.Annotations) > 0 {
+			t.Errorf("%s: got the mark %q and the original annotations %v, want %q and none", name, got, desired.Annotations, c.want)
 		}
 	}
 }

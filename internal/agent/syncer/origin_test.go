@@ -15,8 +15,23 @@ import (
 )
 
 func envWithHub(hub client.Client) *Env {
-	return &Env{Hub: hub, HubAccess: NewHubAccess(hub), Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics("t")}
+	return &Env{
+		Hub:       hub,
+		HubAccess: NewHubAccess(hub),
+		Namespace: "t",
+		Defaults:  fixedTenant{},
+		Log:       slog.New(slog.DiscardHandler),
+		Metrics:   NewMetrics("t"),
+	}
 }
+
+// fixedTenant provides only the Tenant, which is nil until the agent has read it.
+type fixedTenant struct {
+	Defaults
+	tenant *v1alpha1.Tenant
+}
+
+func (f fixedTenant) Tenant() *v1alpha1.Tenant { return f.tenant }
 
 func TestWritersKeepOriginsApartWhileCacheIsStale(t *testing.T) {
 	scheme, err := kubeclient.Scheme()

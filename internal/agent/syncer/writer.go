@@ -14,7 +14,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -259,13 +261,11 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	if exists(c.Current) && OriginOf(c.Current) != OriginOf(c.Desired) {
 		return false, 0, nameConflictError(id)
 	}
-	// A change to the retain-until annotation (the deadline for a delayed cleanup) causes a write
-	// only for TargetGroups. For LoadBalancers, Loop updates the annotation with a separate patch.
-	_, isGroup := c.Desired.(*v1alpha1.TargetGroup)
+	c.Desired = w.withVersionAnnotations(c)
 	switch last, wait, pending := w.written.Pending(id, c.Current); {
 	case pending && (c.Serial || Matches(last, c.Desired)):
 		return false, wait, nil
-	case !pending && Matches(c.Current, c.Desired) && (!isGroup || retainedUntil(c.Current) == retainedUntil(c.Desired)):
+	case !pending && isUpToDate(c):
 		return false, 0, nil
 	}
 	if err := checkSize(id, c.Desired); err != nil {
@@ -305,6 +305,17 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	return true, CacheTimeout, nil
 }
 
+// isUpToDate reports whether c.Current needs no write.
+func isUpToDate(c Change) bool {
+	if !Matches(c.Current, c.Desired) || skew.NeedsRewrite(c.Current) {
+		return false
+	}
+	// A change to the retain-until annotation (the deadline for a delayed cleanup) causes a write
+	// only for TargetGroups. For LoadBalancers, Loop updates the annotation with a separate patch.
+	_, isGroup := c.Desired.(*v1alpha1.TargetGroup)
+	return !isGroup || retainedUntil(c.Current) == retainedUntil(c.Desired)
+}
+
 // serverSideApply writes the spec, labels, annotations and finalizers of c.Desired, and takes over fields
 // that other field managers have set. It returns the object as the hub stored it.
 func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, error) {
@@ -342,8 +353,7 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	deleteOwnedAnnotations(next)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
-	patch := client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{})
-	return next, w.hub().Patch(ctx, next, patch, client.FieldOwner(FieldManager))
+	return next, kube.PatchGenerated(ctx, w.hub(), c.Current, next, FieldManager)
 }
 
 // delete deletes objects from the hub, and skips those that are already terminating or gone. A UID

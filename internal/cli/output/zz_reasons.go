@@ -264,7 +264,7 @@ func reasonText(reason string) string {
 	case "NotServed":
 		return "No port is served, or a required IP family has no served port; see status.ports or the message for the cause and fix."
 	case "NotSupported":
-		return "The class does not support a field or port; remove that field or port, or use a class that supports it."
+		return "The class or a component's version does not support a field or port; remove that field or port, use a class that supports it, or upgrade the component that the message names."
 	case "PartiallyHealthy":
 		return "Only some proxies report the target as healthy. Check that all proxies can reach it."
 	case "PartiallyServed":

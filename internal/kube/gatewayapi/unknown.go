@@ -7,12 +7,10 @@ package gatewayapi
 import (
 	"context"
 	"fmt"
-	"maps"
-	"reflect"
-	"slices"
 	"strings"
 	"sync"
 
+	"fairlead.dev/fairlead/internal/model/skew"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -35,69 +33,20 @@ func IsClientAnnotation(key string) bool {
 	return key == unreadableAnnotation || key == unknownAnnotation
 }
 
-// unknownField is a field that has been removed from an object.
-type unknownField struct {
-	path string
-	// schemaPath is path without its indexes.
-	schemaPath string
-	value      any
-}
-
-// removeUnknown removes the fields for which goType has no place from a value, and returns them. They come
-// from another release of Gateway API. A typed client would drop them silently although they may restrict
-// access, so the caller records their paths.
-func removeUnknown(at unknownField, goType reflect.Type) (removed []unknownField) {
-	switch goType.Kind() {
-	case reflect.Pointer:
-		return removeUnknown(at, goType.Elem())
-
-	case reflect.Slice:
-		entries, _ := at.value.([]any)
-		for i, entry := range entries {
-			child := unknownField{path: fmt.Sprintf("%s[%d]", at.path, i), schemaPath: at.schemaPath, value: entry}
-			removed = append(removed, removeUnknown(child, goType.Elem())...)
-		}
-
-	case reflect.Struct:
-		fields, _ := at.value.(object)
-		for _, name := range slices.Sorted(maps.Keys(fields)) {
-			child := unknownField{path: at.path + "." + name, schemaPath: at.schemaPath + "." + name, value: fields[name]}
-			if known := typeOfField(goType, name); known != nil {
-				removed = append(removed, removeUnknown(child, known)...)
-			} else {
-				removed = append(removed, child)
-				delete(fields, name)
-			}
-		}
-	}
-	return removed
-}
-
-// typeOfField takes the JSON name of a field, and returns nil if the struct lacks it.
-func typeOfField(structType reflect.Type, jsonName string) reflect.Type {
-	for _, field := range reflect.VisibleFields(structType) {
-		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name == jsonName {
-			return field.Type
-		}
-	}
-	return nil
-}
-
 // schemaFunc returns the schema of a kind's CRD, or nil if it is not available.
 type schemaFunc func() (*fieldSchema, error)
 
 // markUnknown removes the unknown fields of o's spec, and lists them in unknownAnnotation. The API server
 // adds a new field's default to every existing object, so an upgrade of the CRDs must not refuse those.
 func (k kind) markUnknown(o object, readSchema schemaFunc) error {
-	spec := unknownField{path: "spec", schemaPath: "spec", value: o["spec"]}
 	var paths []string
-	for _, field := range removeUnknown(spec, typeOfField(k.goType, "spec")) {
+	for _, field := range skew.RemoveUnknown(o, "spec", k.goType) {
 		schema, err := readSchema()
 		if err != nil {
-			return fmt.Errorf("reading CRD %s for the default of %s: %w", k.crdName(), field.path, err)
+			return fmt.Errorf("reading CRD %s for the default of %s: %w", k.crdName(), field.Path, err)
 		}
-		if !schema.lookUp(field.schemaPath).isDefault(field.value) {
-			paths = append(paths, field.path)
+		if !schema.lookUp(field.SchemaPath).isDefault(field.Value) {
+			paths = append(paths, field.Path)
 		}
 	}
 

@@ -10,6 +10,8 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/skewclient"
+	"fairlead.dev/fairlead/internal/model/skew"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -59,13 +61,18 @@ func trim(t *v1alpha1.Tenant) *v1alpha1.Tenant {
 	if c := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionTunnelConnected); c != nil {
 		trimmed.Status.Conditions = []metav1.Condition{{Type: c.Type, Status: c.Status}}
 	}
+	skew.Declare(trimmed, skew.OldAgent)
+	if u := skew.UnknownOf(t); u.Required != "" {
+		// The copy lacks that field, although it may be a restriction that the agent enforces.
+		skew.SetUnknown(trimmed, skew.Unknown{Reader: u.Reader, Required: u.Required})
+	}
 	return trimmed
 }
 
 // Decode returns the copy in m, which must be that of the named Tenant.
 func Decode(m *corev1.ConfigMap, tenant string) (Copy, error) {
 	t := &v1alpha1.Tenant{}
-	if err := json.Unmarshal([]byte(m.Data[tenantKey]), t); err != nil {
+	if err := skewclient.Unmarshal([]byte(m.Data[tenantKey]), t, skew.Agent); err != nil {
 		return Copy{}, fmt.Errorf("decoding ConfigMap %s/%s: %w", m.Namespace, m.Name, err)
 	}
 	if t.Name != tenant {

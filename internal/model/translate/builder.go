@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -137,7 +138,7 @@ func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 	}
 	b.updateOtherRanges()
 	b.updateAliasRanges()
-	if old == nil && c == nil || old != nil && c != nil && reflect.DeepEqual(old.Spec, c.Spec) {
+	if old == nil && c == nil || old != nil && c != nil && reflect.DeepEqual(old.Spec, c.Spec) && skew.SameEffect(old, c) {
 		return
 	}
 	domainChanged := classDomain(old) != classDomain(c)
@@ -164,7 +165,7 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 	}
 	if tenancy.DelegationsChanged(old, t) {
 		b.markRoutesDirty(func(*namespace, *v1alpha1.Route) bool { return true })
-	} else if t != nil && !reflect.DeepEqual(old.Spec, t.Spec) {
+	} else if t != nil && (!reflect.DeepEqual(old.Spec, t.Spec) || !skew.SameEffect(old, t)) {
 		b.markRoutesDirty(func(n *namespace, _ *v1alpha1.Route) bool { return n.name == t.NamespaceName() })
 	}
 	for _, x := range []*v1alpha1.Tenant{old, t} {
@@ -194,13 +195,14 @@ func equalTenants(a, b *v1alpha1.Tenant) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return tenancy.CompareAge(a, b) == 0 && reflect.DeepEqual(a.Spec, b.Spec) && !tenancy.ExclusionsChanged(a, b)
+	return tenancy.CompareAge(a, b) == 0 && reflect.DeepEqual(a.Spec, b.Spec) && skew.SameEffect(a, b) &&
+		!tenancy.ExclusionsChanged(a, b)
 }
 
 // equalInputs reports whether a and b are equal in all fields that affect translation.
 func equalInputs(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec) &&
-		unknownField(a) == unknownField(b) && tenancy.IsTunnelEntry(a) == tenancy.IsTunnelEntry(b) &&
+		skew.SameEffect(a, b) && tenancy.IsTunnelEntry(a) == tenancy.IsTunnelEntry(b) &&
 		ProbesDisabled(a) == ProbesDisabled(b)
 }
 
@@ -300,7 +302,14 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		class := b.classes[l.object.Spec.ClassName]
 		if belongsToPool(l.object, class, b.opts.ProxyPool) {
 			problems := Validate(l.object, class, n.tenant)
-			in := inputs{object: l.object, class: class, proxy: &b.opts, maxDrain: maxDrainTimeout(n.tenant), selectionFor: n.selectionFor}
+			in := inputs{
+				object:       l.object,
+				class:        class,
+				tenant:       n.tenant,
+				proxy:        &b.opts,
+				maxDrain:     maxDrainTimeout(n.tenant),
+				selectionFor: n.selectionFor,
+			}
 			if _, rejected := Rejection(problems); !rejected {
 				if s, err := Selector(l.object); err == nil {
 					in.selected = n.selectionFor(s)

@@ -19,8 +19,10 @@ const defaultDrainTimeout = 5 * time.Minute
 
 // inputs holds everything that the translation of one LoadBalancer depends on.
 type inputs struct {
-	object  *clusterv1.LoadBalancer
-	class   *v1alpha1.LoadBalancerClass
+	object *clusterv1.LoadBalancer
+	class  *v1alpha1.LoadBalancerClass
+	// tenant is nil if the namespace has no Tenant.
+	tenant  *v1alpha1.Tenant
 	sockets []allocatedSocket
 	proxy   *Options
 	// maxDrain is the Tenant's limit on drain timeouts, or 0 for none.
@@ -55,15 +57,12 @@ func belongsToPool(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass,
 func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	out := outputs{problems: problems}
 	l := in.object
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
+	out.rejected = unknownSettings(f.object, l, in.class, in.tenant)
 	if _, rejected := Rejection(problems); rejected || in.selected == nil {
 		return out
 	}
 	out.uses = usedSelections{{selection: in.selected}}
-	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
-	out.rejected = rejectUnknownField(f.object, l)
-	if len(out.rejected) > 0 {
-		return out
-	}
 	if in.selected.empty && NeedsTargets(l) {
 		f.degrade("spec.selector", clusterv1.ReasonNoTargets,
 			"no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
@@ -74,7 +73,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 		own := &validator{object: f.object}
 		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported,
 			"a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
-		out.rejected = own.problems
+		out.rejected = append(out.rejected, own.problems...)
 	}
 	out.rejected = append(out.rejected, in.externalProblems(f.object)...)
 
@@ -114,6 +113,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 		}
 		out.rejected = append(out.rejected, x.problems...)
 	}
+	out.rejected = append(out.rejected, out.uses.unknownSettings(f.object)...)
 	for _, frontends := range [][]*lb.Frontend{out.frontends, out.httpFrontends} {
 		slices.SortFunc(frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
 	}

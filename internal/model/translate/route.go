@@ -48,7 +48,8 @@ func RouteSelects(r *v1alpha1.Route, g *v1alpha1.TargetGroup) bool {
 	})
 }
 
-// Route converts a Route. The result is nil if a problem rejects it, unless it still restricts aliases.
+// Route converts a Route. The result is nil if a problem rejects it, unless it still restricts aliases, or
+// refuses its hosts because this version lacks a setting.
 // class and tenant are nil if they do not exist, and delegations can be nil if there are none. The
 // manager and the proxies all call Route, so they agree on the problems.
 func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant, delegations func() tenancy.Delegations) (*lb.Route, []lb.Problem) {
@@ -67,6 +68,11 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	}
 	if len(f.problems) > 0 {
 		return nil, f.problems
+	}
+
+	f.problems = unknownSettings(f.object, r, class, tenant)
+	if rejects(f.problems) {
+		r = closedRoute(r)
 	}
 
 	if delegations == nil {

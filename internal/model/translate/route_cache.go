@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -48,7 +49,7 @@ func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
 }
 
 func equalRoutes(a, b *v1alpha1.Route) bool {
-	return reflect.DeepEqual(a.Spec, b.Spec) && sameRank(a, b) && unknownField(a) == unknownField(b)
+	return reflect.DeepEqual(a.Spec, b.Spec) && sameRank(a, b) && skew.SameEffect(a, b)
 }
 
 // markRoutesDirty schedules the translation of the Routes that match.
@@ -94,19 +95,20 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 	if object == nil {
 		return r
 	}
-	if b.servesClass(b.classes[object.Spec.ClassName]) {
-		r.rejected = rejectUnknownField(lb.ObjectRef{Kind: lb.KindRoute, Namespace: n.name, Name: object.Name}, object)
-	}
+	class := b.classes[object.Spec.ClassName]
 	r.model = n.routeBudget.Verdict(object.Name).Route
 	if r.model != nil {
-		r.addPools(n, b.classes[object.Spec.ClassName])
+		r.addPools(n, class)
+	}
+	if b.servesClass(class) {
+		ref := lb.ObjectRef{Kind: lb.KindRoute, Namespace: n.name, Name: object.Name}
+		r.rejected = append(unknownSettings(ref, object, class, n.tenant), r.uses.unknownSettings(ref)...)
 	}
 	return r
 }
 
 // routeModel converts a Route to its lb form, before the tenant's budget is applied. It returns nil if object is
-// nil, is invalid, or is not for this proxy pool. A Route with a field that this version does not know refuses its
-// traffic, because the field could be a restriction.
+// nil, is invalid, or is not for this proxy pool.
 func (b *Builder) routeModel(n *namespace, object *v1alpha1.Route) *lb.Route {
 	if object == nil {
 		return nil
@@ -114,9 +116,6 @@ func (b *Builder) routeModel(n *namespace, object *v1alpha1.Route) *lb.Route {
 	class := b.classes[object.Spec.ClassName]
 	if !b.servesClass(class) {
 		return nil
-	}
-	if unknownField(object) != "" {
-		object = closedRoute(object)
 	}
 
 	model, _ := Route(object, class, n.tenant, b.currentDelegations) // The manager reports the problems.

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/apimachinery/pkg/labels"
 )
 
@@ -29,6 +30,8 @@ type targetSelection struct {
 	groups byFamily[*lb.Group]
 	check  *clusterv1.HealthCheck
 	empty  bool
+	// unknown describes a setting of the groups that this version lacks.
+	unknown skew.Unknown
 }
 
 // usedSelections holds the selections of a LoadBalancer or Route, and the IP families in which it
@@ -54,17 +57,23 @@ func (u *usedSelections) add(c *targetSelection, f family) {
 }
 
 // resolve recomputes the targets from the groups that match the selector. groupChanged is true if
-// the targets changed. summaryChanged is true if c.check or c.empty changed.
+// the targets changed. summaryChanged is true if c.check, c.empty or c.unknown changed.
 func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryChanged bool) {
 	groups = slices.DeleteFunc(groups, func(g *targetGroup) bool { return !c.selector.Matches(labels.Set(g.object.Labels)) })
 	slices.SortFunc(groups, func(a, b *targetGroup) int { return strings.Compare(a.object.Name, b.object.Name) })
 	var check *clusterv1.HealthCheck
+	var unknown skew.Unknown
 	for _, g := range groups {
 		check = cmp.Or(check, g.check)
+		if u := skew.UnknownOf(g.object); u.Setting() != "" && unknown.Required == "" {
+			unknown = u
+		}
 	}
 	none := len(groups) == 0
-	summaryChanged = c.groups[ipv4] == nil || none != c.empty || !equalCheck(check, c.check)
-	c.check, c.empty = check, none
+	summaryChanged = c.groups[ipv4] == nil || none != c.empty || !equalCheck(check, c.check) || unknown != c.unknown
+	c.check = check
+	c.empty = none
+	c.unknown = unknown
 	for f := range families {
 		if next := union(groupID(f, c.key), groups, f); !next.Equal(c.groups[f]) {
 			c.groups[f], groupChanged = next, true

@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
@@ -143,7 +144,7 @@ func (g *targetGroup) equivalent(o *targetGroup) bool {
 			return false
 		}
 	}
-	return equalCheck(g.check, o.check)
+	return equalCheck(g.check, o.check) && skew.SameEffect(g.object, o.object)
 }
 
 func equalCheck(a, b *clusterv1.HealthCheck) bool {
@@ -176,6 +177,12 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 	out := &targetGroup{object: g, check: validOrNil(g.Spec.HealthCheck)}
 	if r.unrestricted && g.Status.Tenant != "" {
 		f.degrade("spec.targets", clusterv1.ReasonTargetNotAllowed, "all targets are ignored because Tenant %q no longer exists; recreate the Tenant, or delete this TargetGroup", g.Status.Tenant)
+		out.problems = f.sorted()
+		return out
+	}
+	if u := skew.UnknownOf(g); u.Required != "" {
+		f.degrade(u.Required, clusterv1.ReasonNotSupported,
+			"%s ignores all targets because its version lacks the setting %s; ask the hub administrator to upgrade it", u.Reader, u.Required)
 		out.problems = f.sorted()
 		return out
 	}

@@ -32,6 +32,7 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 		return nil
 	}
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
+	f.problems = unknownSettings(f.object, l, class, tenant)
 	f.validateClassRef(l, class, tenant)
 	f.validateCriticalFields(l, class)
 	f.validateOptionalFields(l)

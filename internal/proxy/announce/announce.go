@@ -51,6 +51,8 @@ type Protocol interface {
 type Config struct {
 	// Pool lists only the BGP peers of this proxy.
 	Pool v1alpha1.ProxyPoolSpec
+	// UnknownSetting is the path of a field of the ProxyPool that this version lacks, or "".
+	UnknownSetting string
 	// Passwords holds the BGP passwords by peer address. A peer whose password is missing is not used.
 	Passwords map[string][]byte
 	Draining  bool

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/util/wake"
@@ -90,6 +91,7 @@ func (c *Coordinator) computeStatus() *Status {
 		c.subnets.peerProblem(c.config.heartbeatPort()),
 		c.subnets.partitionProblem(c.config.Peers),
 		c.flows.problem(c.config),
+		c.config.versionProblem(),
 	)
 	status := &Status{
 		ProxyAnnouncement: v1alpha1.ProxyAnnouncement{
@@ -110,6 +112,16 @@ func (c *Coordinator) computeStatus() *Status {
 		status.IncomingTraffic = c.arrivals.traffic()
 	}
 	return status
+}
+
+// versionProblem reports a setting of a newer version. The proxy keeps announcing, because a ProxyPool
+// restricts no access.
+func (c *Config) versionProblem() Problem {
+	if c.UnknownSetting == "" {
+		return Problem{}
+	}
+	return problemf(clusterv1.ReasonNotSupported,
+		"the proxy ignores the ProxyPool's %s because its version lacks that setting; upgrade the proxy", c.UnknownSetting)
 }
 
 func (c *Coordinator) diagnosis(sessions sessionReport) routeDiagnosis {

@@ -11,6 +11,7 @@ import (
 	"iter"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
@@ -139,7 +140,7 @@ func (g *Checkpoint) replay(r record) error {
 		delete(g.Objects[resource], *r.Deleted)
 	case known:
 		o := resource.New()
-		if err := watch.Unmarshal(r.Data, o); err != nil {
+		if err := skewclient.Unmarshal(r.Data, o, "a proxy"); err != nil {
 			return err
 		}
 		watch.Compact(o)

@@ -6,13 +6,13 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/client-go/rest"
 )
 
@@ -42,7 +42,7 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 	if err != nil {
 		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
-	codecs := markingCodecs{serializer.NewCodecFactory(scheme).WithoutConversion()}
+	codecs := skewclient.Codecs(scheme, "proxy "+name)
 	c.groups = map[schema.GroupVersion]rest.Interface{corev1.SchemeGroupVersion: nil, coordinationv1.SchemeGroupVersion: nil, v1alpha1.GroupVersion: nil}
 	for _, k := range kinds {
 		c.groups[k.groupVersion] = nil

@@ -10,7 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
-	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/internal/model/skew"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -44,7 +44,7 @@ func TestClientMarksOnlyUnknownSpecFields(t *testing.T) {
 	routes := c.newListWatch(v1alpha1.GroupVersion, "routes", &v1alpha1.RouteList{})
 	expect := func(o runtime.Object, want string) {
 		t.Helper()
-		if got := o.(Object).GetAnnotations()[translate.AnnotationUnknownField]; got != want {
+		if got := skew.UnknownOf(o.(Object)).Required; got != want {
 			t.Errorf("got the unknown field %q, want %q", got, want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestServedSpecsGetNoNewDefaults(t *testing.T) {
 	var got []string
 	for _, definition := range all {
 		plural, _, _ := strings.Cut(definition.GetName(), ".")
-		if plural != Routes.String() && plural != LoadBalancers.String() {
+		if _, isWatched := ParseResource(plural); !isWatched || plural == Addresses.String() {
 			continue
 		}
 		versions, _, _ := unstructured.NestedSlice(definition.Object, "spec", "versions")
@@ -84,8 +84,19 @@ func TestServedSpecsGetNoNewDefaults(t *testing.T) {
 			got = append(got, defaultedFields(plural, spec)...)
 		}
 	}
+	slices.Sort(got)
 	got = slices.Compact(got) // Each API version repeats them.
-	if want := []string{"loadbalancers.properties.ports.items.properties.protocol"}; !slices.Equal(got, want) {
+	want := []string{
+		"loadbalancers.properties.ports.items.properties.protocol",
+		"tenants",
+		"tenants.properties.quota",
+		"tenants.properties.quota.properties.addresses",
+		"tenants.properties.quota.properties.loadBalancers",
+		"tenants.properties.quota.properties.ports",
+		"tenants.properties.quota.properties.routes",
+		"tenants.properties.quota.properties.targets",
+	}
+	if !slices.Equal(got, want) {
 		t.Errorf("got defaults for %q, want %q; apply new defaults in package translate", got, want)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/internal/model/skew"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
@@ -64,6 +64,9 @@ const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 // strip clears the fields of o that do not affect the proxy's configuration.
 func strip(r Resource, o Object) {
 	o.SetManagedFields(nil)
+	if skew.UnknownOf(o).Setting() == "" {
+		skew.SetUnknown(o, skew.Unknown{}) // The rest of the record concerns only the object's writer.
+	}
 	if o.GetNamespace() != "" { // Tenants write these objects.
 		o.SetAnnotations(usedAnnotations(r, o.GetAnnotations()))
 		o.SetFinalizers(nil)
@@ -71,6 +74,7 @@ func strip(r Resource, o Object) {
 	} else {
 		delete(o.GetAnnotations(), lastApplied)
 	}
+	skew.Declare(o, skew.OldProxy) // After a rollback, an older proxy reads this copy from the checkpoint.
 	kinds[r].trim(o)
 }
 
@@ -82,7 +86,7 @@ func usedAnnotations(r Resource, all map[string]string) (used map[string]string)
 	}
 	for _, key := range []string{
 		clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin, v1alpha1.AnnotationProbes,
-		translate.AnnotationUnknownField,
+		v1alpha1.AnnotationAgentLacks, skew.AnnotationUnknown,
 	} {
 		if value, ok := all[key]; ok {
 			if used == nil {

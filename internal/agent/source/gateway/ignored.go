@@ -45,7 +45,11 @@ func (s *ignoredSettings) addAnnotations(keys []string) {
 		}
 	}
 	if len(harmless) > 0 {
-		s.addf("these annotations have no effect here: %s", diagnostic.List(harmless, maxListedSettings))
+		advice := ""
+		if slices.ContainsFunc(harmless, func(key string) bool { return strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/") }) {
+			advice = " (upgrade the agent if one belongs to a newer version)"
+		}
+		s.addf("these annotations have no effect here: %s%s", diagnostic.List(harmless, maxListedSettings), advice)
 	}
 }
 

@@ -37,9 +37,10 @@ type routePolicy struct {
 	policyReports
 }
 
-// restrictsClients reports whether p decides which clients get access.
+// restrictsClients reports whether p decides which clients get access, or may do so with an unknown field.
 func (p *routePolicy) restrictsClients() bool {
-	return len(p.Spec.AllowedSourceRanges) > 0 || len(p.Spec.DeniedSourceRanges) > 0 || p.Spec.BasicAuth != nil || p.Spec.ExternalAuth != nil
+	return len(p.Spec.AllowedSourceRanges) > 0 || len(p.Spec.DeniedSourceRanges) > 0 || p.Spec.BasicAuth != nil || p.Spec.ExternalAuth != nil ||
+		checkPolicyKnown(p.RoutePolicy) != nil
 }
 
 // restricts reports whether p refuses any requests.
@@ -91,7 +92,7 @@ func (m *model) convertRoutePolicy(p *routePolicy) error {
 	sample := withMatch(p.settings, gwv1.HTTPRouteMatch{})
 	sample.Backend = "sample"
 	_, ruleErr := translate.CheckRule(&sample)
-	return firstError(allowedErr, deniedErr, authErr, ruleErr)
+	return firstError(checkPolicyKnown(p.RoutePolicy), allowedErr, deniedErr, authErr, ruleErr)
 }
 
 // canonicalRanges validates the allowed or denied client ranges of a RoutePolicy, and clears their host bits.

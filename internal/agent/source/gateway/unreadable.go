@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"strings"
 
+	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -44,6 +46,14 @@ func checkEntryKnown(o client.Object, listPath string, index int) error {
 		if field, found := strings.CutPrefix(path, prefix); found {
 			return fmt.Errorf("the field %s is unknown to Fairlead; %s", field, removeUnknown)
 		}
+	}
+	return nil
+}
+
+// checkPolicyKnown returns an error if a RoutePolicy has a field of a newer version of Fairlead.
+func checkPolicyKnown(p *policyv1.RoutePolicy) error {
+	if setting := skew.UnknownOf(p).Setting(); setting != "" {
+		return fmt.Errorf("the agent's version lacks the setting %s; ask the cluster's administrator to upgrade the agent", setting)
 	}
 	return nil
 }

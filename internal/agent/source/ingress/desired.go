@@ -3,7 +3,9 @@ package ingress
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -90,6 +92,7 @@ func (r *adapter) Desired(
 	if err != nil {
 		return syncer.Objects{}, nil, err
 	}
+	b.reportUnknownAnnotations()
 	delayed, err := b.delaysCreation(ctx, desired)
 	if err != nil {
 		return syncer.Objects{}, nil, err
@@ -155,6 +158,24 @@ func (r *adapter) newBuilder(
 	}
 	b.groups = groups
 	return b, nil
+}
+
+// reportUnknownAnnotations warns about the annotations with Fairlead's prefix that have no effect on an Ingress.
+func (b *builder) reportUnknownAnnotations() {
+	known := []string{
+		v1alpha1.AnnotationClass, v1alpha1.AnnotationInternal, v1alpha1.AnnotationSharingNamespaces,
+		v1alpha1.AnnotationMultiCluster, v1alpha1.AnnotationHSTS, v1alpha1.AnnotationTargetType, ingressnginx.AuthCAAnnotation,
+	}
+
+	var unknown []string
+	for _, key := range slices.Sorted(maps.Keys(b.ingress.Annotations)) {
+		if strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/") && !slices.Contains(known, key) {
+			unknown = append(unknown, key)
+		}
+	}
+	if len(unknown) > 0 {
+		b.problems.Add(feedback.ReasonSettingIgnored, "%s", feedback.UnknownAnnotations(unknown))
+	}
 }
 
 // deleteRoute plans the deletion of the Route, if there is one.

@@ -31,6 +31,8 @@ type ingressClass struct {
 	// parameters is the name of its parameters, or "". version identifies the revision of spec.
 	parameters, version string
 	spec                ingressv1.IngressClassParametersSpec
+	// unknownSetting is the path of a field of the parameters that this version lacks, or "".
+	unknownSetting string
 	// pending is true while the agent does not know yet whether it can read the parameters.
 	pending bool
 	// unreadable holds the cause and the fix if it cannot.

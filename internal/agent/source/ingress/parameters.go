@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/skew"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -131,7 +132,7 @@ func (r *adapter) cacheParameters(ctx context.Context, c cache.Cache) error {
 // watchParameters is like syncer.WatchKind, but starts after discoverParameters and skips status updates.
 func (r *adapter) watchParameters(affected func(context.Context) []syncer.Key) syncer.Watch {
 	watch := syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e parametersEvent) []syncer.Key {
-		if e.Type == syncer.Updated && equality.Semantic.DeepEqual(e.Old.Spec, e.Object.Spec) {
+		if e.Type == syncer.Updated && equality.Semantic.DeepEqual(e.Old.Spec, e.Object.Spec) && skew.SameEffect(e.Old, e.Object) {
 			return nil
 		}
 		return affected(ctx)
@@ -224,6 +225,7 @@ func (r *adapter) checkImplicitParameters(ctx context.Context, classes classList
 
 func (c *ingressClass) use(parameters *ingressv1.IngressClassParameters) {
 	c.spec = parameters.Spec
+	c.unknownSetting = skew.UnknownOf(parameters).Setting()
 	c.version = string(parameters.UID) + "/" + parameters.ResourceVersion
 }
 
@@ -246,6 +248,9 @@ func (r *adapter) refusal(classes classList, class *ingressClass, at placement, 
 // validate returns the cause and the fix if the parameters of class are invalid. It remembers the result,
 // because they can hold hundreds of regular expressions.
 func (r *adapter) validate(class *ingressClass) string {
+	if class.unknownSetting != "" {
+		return fmt.Sprintf("the agent's version lacks the setting %s; upgrade the agent, or remove the setting", class.unknownSetting)
+	}
 	if known, ok := r.validations.Get(class.version); ok {
 		return known.(string)
 	}

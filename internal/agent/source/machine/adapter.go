@@ -19,8 +19,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
 var errIsHub = errors.New("this cluster is the hub, so the manager already handles its Machines; run the agent without --management")
@@ -106,6 +108,7 @@ func (r *adapter) Watches() []syncer.Watch {
 	}
 	return []syncer.Watch{
 		r.trigger.Watch(),
+		syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(r.allLoadBalancers))),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 			if key := client.ObjectKeyFromObject(e.Object); e.Type == syncer.Created {
 				r.deletedGroups.Forget(key)
@@ -218,6 +221,18 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(hubname.Mirror(of), want.Annotations, want.Spec), Current: have, Serial: true}
 	}
 	return set, report, err
+}
+
+// allLoadBalancers returns a request for each LoadBalancer of the management cluster.
+func (r *adapter) allLoadBalancers(ctx context.Context, _ client.Object) (requests []reconcile.Request) {
+	all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{})
+	if err != nil && ctx.Err() == nil {
+		r.Log.Warn("failed to list LoadBalancers after the Tenant or a class changed", "err", err)
+	}
+	for key := range all {
+		requests = append(requests, reconcile.Request{NamespacedName: key})
+	}
+	return requests
 }
 
 // AddFinalizer does nothing, because Prepare has added the finalizer.

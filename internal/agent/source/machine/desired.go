@@ -6,6 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -36,6 +37,9 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	annotations := map[string]string{v1alpha1.AnnotationOrigin: hubname.MirrorOrigin(key), v1alpha1.AnnotationOriginUID: string(l.UID)}
 	if translate.AwaitsPublication(l) {
 		annotations[v1alpha1.AnnotationAwaitsPublication] = "true"
+	}
+	if setting := skew.UnknownOf(l).Required; setting != "" {
+		annotations[v1alpha1.AnnotationAgentLacks] = setting
 	}
 
 	return Desired{

@@ -71,7 +71,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 		}
 	}
 	if len(unknown) > 0 {
-		w.addWarning("", feedback.ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diagnostic.List(unknown, maxListedAnnotations))
+		w.addWarning("", feedback.ReasonSettingIgnored, feedback.UnknownAnnotations(unknown))
 	}
 	if s.Annotations[v1alpha1.AnnotationForwarding] != "" && !selectsNAT(s) {
 		w.addWarning("", feedback.ReasonSettingIgnored,

@@ -55,6 +55,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := kube.AddFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
 		return reconcile.Result{}, err
 	}
+	if wrote, err := kube.DeclareIgnorable(ctx, r.Client, class); wrote || err != nil {
+		return reconcile.Result{}, err
+	}
 	var missing []string
 	for _, name := range class.Spec.AddressPools {
 		switch err := r.Client.Get(ctx, types.NamespacedName{Name: name}, &v1alpha1.AddressPool{}); {

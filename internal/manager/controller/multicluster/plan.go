@@ -90,13 +90,18 @@ func newPlan(in inputs) plan {
 	return p
 }
 
-// checkTenant returns a problem if the member's Tenant is missing, is suspended or may not use the class.
+// checkTenant returns a problem if the member's Tenant is missing, is suspended or may not use the class,
+// or if it or the MultiClusterService has a setting that this version lacks.
 func (m *member) checkTenant() *diagnostic.Problem {
 	switch class := m.service.Spec.ClassName; {
+	case translate.LackedSetting(m.service) != nil:
+		return translate.LackedSetting(m.service)
 	case m.from == nil:
 		return diagnostic.Problemf(v1alpha1.ReasonMemberNotFound, "Tenant %s does not exist or has no namespace; create it, or correct spec.members", m.Tenant)
 	case m.from.tenant.Spec.Suspend:
 		return diagnostic.Problemf(clusterv1.ReasonSuspended, "Tenant %s is suspended; set its spec.suspend to false", m.Tenant)
+	case translate.LackedSetting(m.from.tenant) != nil:
+		return translate.LackedSetting(m.from.tenant)
 	case !m.from.tenant.AllowsClass(class):
 		return diagnostic.Problemf(clusterv1.ReasonClassNotAllowed, "Tenant %s cannot use class %s; add it to the Tenant's spec.classes", m.Tenant, class)
 	}
@@ -115,6 +120,8 @@ func find[T metav1.Object](m *member, objects []T, classOf func(T) string) (none
 			problem = diagnostic.Problemf(v1alpha1.ReasonNoConsent, "the owner of %s has not consented; ask them to annotate it with %s=%s", m, v1alpha1.AnnotationMultiCluster, m.service.Name)
 		case classOf(o) != m.service.Spec.ClassName:
 			problem = m.mismatch("has class %q; change it to %s", classOf(o), m.service.Spec.ClassName)
+		case translate.LackedSetting(o) != nil:
+			problem = translate.LackedSetting(o)
 		default:
 			return o, nil
 		}
@@ -218,7 +225,7 @@ func (m *member) copyGroups(selector labels.Selector, port int32, tcp bool, own 
 	set := digest(m.service.Name, m.MemberReference, selector, port, tcp)
 	for _, g := range m.from.groups {
 		name := "multicluster-" + digest(set, g.Name)
-		if !selector.Matches(labels.Set(g.Labels)) || named(m.groups, name) != nil {
+		if !selector.Matches(labels.Set(g.Labels)) || named(m.groups, name) != nil || translate.LackedSetting(g) != nil {
 			continue
 		}
 		// A Node's own check passes even if the Service has no Pods, so it is only the last resort.

@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -231,7 +232,7 @@ func (r *Reconciler) apply(ctx context.Context, current, desired client.Object) 
 	object := fmt.Sprintf("%s %s/%s", reflect.TypeOf(desired).Elem().Name(), desired.GetNamespace(), desired.GetName())
 	switch {
 	case reflect.ValueOf(current).IsNil():
-		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, desired.DeepCopyObject().(client.Object), client.FieldOwner(kube.FieldManager)))
+		err = client.IgnoreAlreadyExists(kube.Create(ctx, r.Client, desired.DeepCopyObject().(client.Object)))
 	case current.GetLabels()[v1alpha1.LabelMultiClusterService] != desired.GetLabels()[v1alpha1.LabelMultiClusterService]:
 		return false, fmt.Errorf("%s already exists; delete it, or give the MultiClusterService another name", object)
 	default:
@@ -239,10 +240,10 @@ func (r *Reconciler) apply(ctx context.Context, current, desired client.Object) 
 		next.SetLabels(labels.Merge(current.GetLabels(), desired.GetLabels()))
 		next.SetOwnerReferences(desired.GetOwnerReferences())
 		reflect.ValueOf(next).Elem().FieldByName("Spec").Set(reflect.ValueOf(desired.DeepCopyObject()).Elem().FieldByName("Spec"))
-		if equality.Semantic.DeepEqual(current, next) {
+		if equality.Semantic.DeepEqual(current, next) && !skew.NeedsRewrite(current) {
 			return true, nil
 		}
-		err = r.Client.Patch(ctx, next, client.MergeFromWithOptions(current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
+		err = kube.PatchGenerated(ctx, r.Client, current, next, kube.FieldManager)
 	}
 	if err != nil {
 		return false, fmt.Errorf("writing %s: %w", object, err)

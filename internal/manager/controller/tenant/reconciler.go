@@ -122,6 +122,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := kube.AddFinalizer(ctx, r.Client, t, Finalizer); err != nil {
 		return reconcile.Result{}, err
 	}
+	if wrote, err := kube.DeclareIgnorable(ctx, r.Client, t); wrote || err != nil {
+		return reconcile.Result{}, err
+	}
 	switch {
 	case namespace == nil:
 		created := namespaceOf(t)

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -101,7 +102,10 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	}
 	conflict := hostnameConflictMessage(f.hostnames)
 	failingWatches := failingWatchesMessage(f)
+	unknownSetting := unknownSettingMessage(f)
 	switch over := targetQuotaMessage(f.tenant, f.usage); {
+	case unknownSetting != "":
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, clusterv1.ReasonNotSupported, unknownSetting)
 	case failingWatches != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, watchhealth.ReasonWatchFailing, failingWatches)
 	case conflict != "":
@@ -172,6 +176,20 @@ func validUID(value string) string {
 		return ""
 	}
 	return value
+}
+
+// unknownSettingMessage returns a message if the manager or the agent lacks a setting of the Tenant, and "" otherwise.
+func unknownSettingMessage(f statusInputs) string {
+	const format = "The %[1]s's version lacks %[2]s. If that setting can restrict access, the Tenant's traffic is refused. " +
+		"Upgrade the %[1]s, or remove the setting."
+
+	if setting := skew.UnknownOf(f.tenant).Setting(); setting != "" {
+		return fmt.Sprintf(format, "manager", setting)
+	}
+	if f.lease != nil && skew.AgentLacks(f.lease) != "" {
+		return fmt.Sprintf(format, "agent", skew.AgentLacks(f.lease))
+	}
+	return ""
 }
 
 // failingWatchesMessage returns a message if a connected agent reports watches that keep failing, and "" otherwise.

@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -151,14 +152,13 @@ func apply[T client.Object](ctx context.Context, c client.Client, current, desir
 	for name, want := range desired {
 		have, exists := current[name]
 		if !exists {
-			errs = append(errs, client.IgnoreAlreadyExists(c.Create(ctx, want, client.FieldOwner(kube.FieldManager))))
+			errs = append(errs, client.IgnoreAlreadyExists(kube.Create(ctx, c, want)))
 			continue
 		}
 		next := have.DeepCopyObject().(T)
 		copySpec(next, want)
-		if !equality.Semantic.DeepEqual(have, next) {
-			patch := client.MergeFromWithOptions(have, client.MergeFromWithOptimisticLock{})
-			errs = append(errs, c.Patch(ctx, next, patch, client.FieldOwner(kube.FieldManager)))
+		if !equality.Semantic.DeepEqual(have, next) || skew.NeedsRewrite(have) {
+			errs = append(errs, kube.PatchGenerated(ctx, c, have, next, kube.FieldManager))
 		}
 	}
 

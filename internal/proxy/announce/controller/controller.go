@@ -32,6 +32,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/announce/dhcp"
@@ -418,7 +419,9 @@ func (c *Controller) fromHub() *announce.Config {
 
 	config := &announce.Config{}
 	for _, o := range pools {
-		config.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy()
+		pool := o.(*v1alpha1.ProxyPool)
+		config.Pool = *pool.Spec.DeepCopy()
+		config.UnknownSetting = skew.UnknownOf(pool).Setting()
 	}
 	if bgp := config.Pool.BGP; bgp != nil {
 		bgp.Peers = slices.DeleteFunc(bgp.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != c.o.Zone })

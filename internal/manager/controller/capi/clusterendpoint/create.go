@@ -72,7 +72,7 @@ func (r *Reconciler) ensureLoadBalancer(
 	}
 
 	l := desiredLoadBalancer(c, named, class, requested, ports)
-	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
+	if err := kube.Create(ctx, r.Client, l); err != nil {
 		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
 			r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(err.Error()))

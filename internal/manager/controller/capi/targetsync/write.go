@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/model/capi/machines"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -114,12 +115,11 @@ func (r *Reconciler) syncTargetGroups(ctx context.Context, v *snapshot, plan *ma
 		g := v.Groups[i].Object
 		next := g.DeepCopy()
 		setSourceLabels(next, v)
-		if maps.Equal(g.Labels, next.Labels) && machines.SameTargets(g.Spec.Targets, targets) {
+		if maps.Equal(g.Labels, next.Labels) && machines.SameTargets(g.Spec.Targets, targets) && !skew.NeedsRewrite(g) {
 			continue
 		}
 		next.Spec.Targets = targets
-		// Use Patch: cached TargetGroups have no annotations, so Update would erase them.
-		if err := r.Client.Patch(ctx, next, client.MergeFromWithOptions(g, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
+		if err := kube.PatchGenerated(ctx, r.Client, g, next, kube.FieldManager); err != nil {
 			failed = append(failed, fmt.Errorf("writing TargetGroup %s/%s: %w", g.Namespace, g.Name, err))
 		}
 	}
@@ -156,7 +156,7 @@ func (r *Reconciler) createGroup(ctx context.Context, v *snapshot, number int, t
 		Spec: v1alpha1.TargetGroupSpec{Targets: targets},
 	}
 	setSourceLabels(g, v)
-	err := r.Client.Create(ctx, g, client.FieldOwner(kube.FieldManager))
+	err := kube.Create(ctx, r.Client, g)
 	if apierrors.IsAlreadyExists(err) {
 		return r.alreadyExistsError(ctx, g)
 	}
