@@ -12,7 +12,7 @@ $(error The demo and the tests need Linux. Open this folder in its development c
 endif
 endif
 
-.PHONY: demo test help test-integration test-e2e test-long soak long-parts check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
+.PHONY: demo test help test-integration test-e2e test-long soak long-parts check-results check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
 
 ##@ Start here
 
@@ -35,7 +35,7 @@ test-integration: build kube ## Run the other tests that need API servers
 test-e2e: ## Run the end-to-end tests (needs root); select with PART=<name> or RUN=<pattern>
 	@RUN='$(value RUN)' hack/test.sh e2e
 
-test-long: ## Run the long tests (needs root); select with SINCE=<commit>, PART or RUN
+test-long: ## Run the long tests (needs root); select with BUDGET=45m, SINCE=<commit>, PART or RUN
 	@RUN='$(value RUN)' hack/test.sh long
 
 SEED ?= $(shell date +%s)
@@ -46,8 +46,11 @@ soak: build kube envoy ## Apply random faults under traffic, and check the rules
 	PATH="$$PATH:/usr/sbin:/sbin" FAIRLEAD_SOAK_SEED=$(SEED) FAIRLEAD_SOAK_DURATION=$(DURATION) FAIRLEAD_SOAK_BINARY=$(BINARY) \
 		go test -tags e2e -count=1 -vet=off -timeout 0 -v -run '^TestSoak$$' ./test/soak
 
-long-parts: ## Describe the parts of test-long; accepts SINCE, and FORMAT=json
-	@go run ./hack/parts -since '$(SINCE)' -list $(or $(FORMAT),text)
+long-parts: ## Show the parts of test-long with their last results; accepts SINCE, and FORMAT=json
+	@go run ./hack/parts list -since '$(SINCE)' -format '$(or $(FORMAT),text)'
+
+check-results: ## Fail unless every long part has passed at SINCE=<commit> or later
+	@go run ./hack/parts check -since '$(SINCE)'
 
 check: plugins ## Run linters, and verify that go.mod and generated files are up to date
 	@for m in . api bootstrap hack/thirdparty/conformance hack/thirdparty/kine hack/thirdparty/oauth2proxy providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done

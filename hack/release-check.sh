@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: ENVOY_IMAGE=NAME:TAG@DIGEST hack/release-check.sh
+# Usage: ENVOY_IMAGE=NAME:TAG@DIGEST [SINCE=CANDIDATE] hack/release-check.sh
 # Fails unless the commit in the current directory may become a GitHub release. It reports all problems at once.
 set -euo pipefail
 status=0
@@ -36,7 +36,14 @@ check_envoy() {
     problem "Envoy's image is not pinned; set ENVOY_IMAGE in .github/workflows/release.yaml to $image@sha256:DIGEST"
 }
 
+# Without SINCE, the candidate is the last commit that changed more than the results and the documentation.
+check_results() {
+  local candidate=${SINCE:-$(git rev-list -1 HEAD -- . ':!test/results.yaml' ':!docs' ':!*.md')}
+  make -s check-results SINCE="$candidate" >&2 || problem "not every long part has passed since commit $candidate"
+}
+
 check_commit
+check_results
 check_actions
 check_envoy
 exit $status

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Usage: [PART="name ..."] [RUN=pattern] [SINCE=commit] hack/test.sh unit|integration|e2e|long
+# Usage: [PART="name ..."] [RUN=pattern] [SINCE=commit] [BUDGET=duration] hack/test.sh unit|integration|e2e|long
 # Runs one test tier and prints its slowest packages. See CONTRIBUTING.md.
+# For the last two tiers, hack/parts calls this script again, with the name of a function and its arguments.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
-tier=$1 PART=${PART:-} RUN=${RUN:-} SINCE=${SINCE:-}
+tier=$1 PART=${PART:-} RUN=${RUN:-} SINCE=${SINCE:-} BUDGET=${BUDGET:-}
 flags=(-vet=off -timeout 45m) # make check runs vet.
 
 # These packages start API servers. The slowest come first.
@@ -46,25 +47,9 @@ integration() {
 e2e() { run_parts; }
 long() { run_parts; }
 
-# run_parts runs the selected parts of test/parts.yaml one after the other, each with the machine to itself.
 run_parts() {
-  local steps name needs function dir tests prepared=
-  steps=$(go run ./hack/parts -tier "$tier" -parts "$PART" -run "$RUN" -since "$SINCE") || exit
-  [[ $steps ]] || return 0
-
-  local subtests=${RUN#"${RUN%%/*}"}
-  while IFS=';' read -r -u 3 name needs function dir tests; do
-    if [[ $name != "$prepared" ]]; then
-      echo "Part $name, after $SECONDS s"
-      prepare $needs
-      prepared=$name
-    fi
-    if [[ $function ]]; then
-      "$function"
-    else
-      gotest "$dir" -v -tags "$tier" -parallel 4 -run "^($tests)\$$subtests" .
-    fi
-  done 3<<<"$steps"
+  go run ./hack/parts run -tier "$tier" -parts "$PART" -run "$RUN" -since "$SINCE" -budget "$BUDGET" 2>&1 |
+    sed -u '/^exit status 1$/d' | tee -a "$log" || status=1
 }
 
 # prepare NEED... runs make targets, and installs commands.
@@ -139,7 +124,8 @@ fail() {
 
 log=$(mktemp) status=0
 trap 'rm -f "$log"' EXIT
-"$tier"
+"$@"
+[[ $tier =~ ^(unit|integration|e2e|long)$ ]] || exit "$status"
 
 printf '\nSlowest packages (%d s in total):\n' "$SECONDS"
 awk '/^(ok  |FAIL)\t/ && $3 ~ /s$/ {printf "%7.1f s  %s\n", $3, $2}' "$log" | sort -rn | head

@@ -6,7 +6,10 @@
 #   function  a function of hack/test.sh that runs instead of the packages
 #   covers    the files and folders whose changes "make test-long SINCE=<commit>" tests with this part
 #
-# A part also covers its own tests. "go test ./hack/parts" checks that every tagged test is in a part,
+#   estimatedMinutes  the duration that BUDGET assumes until results.yaml has a pass; the default is 10
+#
+# A part also covers its own tests, the test helpers that they import, and go.mod.
+# "go test ./hack/parts" checks that every tagged test is in a part,
 # and that a long part covers every package of the product.
 
 e2e:
@@ -77,6 +80,7 @@ long:
 # Proxies and data planes
 - name: faults
   about: Outages, crashes and restores
+  estimatedMinutes: 20
   needs: [build, kube, nft, envoy]
   packages: [test/faults]
   covers: [internal/app, internal/proxy, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
@@ -87,6 +91,13 @@ long:
   packages: [test/soak]
   covers: [internal/model/verdict, internal/proxy/monitor, internal/proxy/announce/membership, internal/manager/controller/externallb,
     internal/tunnel/connector]
+- name: random-soak
+  about: Ten minutes of random faults, with a new seed in each run
+  needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
+  packages: [test/soak]
+  tests: RandomSoak
+  estimatedMinutes: 13
+  covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/tunnel]
 - name: announce
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
@@ -112,11 +123,13 @@ long:
     internal/agent/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
 - name: kernel
   about: Linux 6.1 under QEMU, also without optional modules
+  estimatedMinutes: 25
   needs: [build, kube, kernel]
   packages: [test/kernel]
   covers: [internal/dataplane/nftables, internal/dataplane/direct, internal/dataplane/netfilter, internal/dataplane/host]
 - name: cgroup-v2
   about: Stalled transfers under cgroup v2, which charges Envoy for its sockets, in QEMU
+  estimatedMinutes: 20
   needs: [build, envoy, kernel, pgrep]
   packages: [test/kernel]
   tests: CgroupV2
@@ -198,6 +211,7 @@ long:
     docs/getting-started.md, docs/guides/trial.md]
 - name: install
   about: Manifests, systemd units and credentials
+  estimatedMinutes: 14
   needs: [build, kube, nft]
   packages: [test/install]
   covers: [cmd/fairlead, config, internal/kube/credential]
@@ -205,7 +219,14 @@ long:
   about: Upgrades from an earlier commit, and version skew
   needs: [build, kube, nft, envoy]
   packages: [test/upgrade]
-  covers: [api, cmd/fairlead, config/crd, internal/proxy/checkpoint, internal/dataplane/nftables, internal/util/version]
+  covers: &upgrade [api, cmd/fairlead, config/crd, internal/agent, internal/manager, internal/model, internal/kube, internal/proxy,
+    internal/dataplane/nftables, internal/dataplane/layer7, internal/util/version]
+- name: next-version
+  about: Every order of upgrading to a synthetic next version, and of rolling back
+  needs: [build, kube, nft, envoy]
+  packages: [test/upgrade]
+  tests: NextVersion|EveryOrder
+  covers: *upgrade
 - name: rollback
   about: Refused rollbacks and removals, with Helm 3.14 and 4
   needs: [cluster-images, oldest-helm]
@@ -238,6 +259,7 @@ long:
   covers: [charts, config/crd, config/rbac, internal/kube/minversion, hack/thirdparty/oldest.sh]
 - name: release
   about: Publishing a release to a local registry, and installing it
+  estimatedMinutes: 20
   # The test's network has no module proxy, so the prerequisites build each module once.
   needs: [cluster-images, release-tools, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
   packages: [test/cluster]
@@ -278,6 +300,7 @@ long:
   covers: [internal/kube/gatewayapi]
 - name: services
   about: Kubernetes' own LoadBalancer tests
+  estimatedMinutes: 15
   needs: [cluster-images, services-suite, dnsmasq]
   packages: [test/cluster]
   tests: UpstreamLoadBalancers
@@ -313,7 +336,7 @@ long:
   tests: TunnelConformance
   covers: [internal/tunnel/connector, internal/agent/aliases]
 - name: slow-api
-  about: The guides with slow and failing API servers; API_FAULT_SEED selects other faults, and 0 none
+  about: The guides with slow and failing API servers; FAIRLEAD_API_FAULT_SEED selects other faults, and 0 none
   needs: [cluster-images, curl]
   packages: [test/cluster]
   tests: SlowAPIServers
@@ -328,6 +351,7 @@ long:
 # Cluster API, providers and bootstrap
 - name: capi
   about: Cluster API's controllers, clusterctl, and a kubeadm cluster from start to end
+  estimatedMinutes: 25
   needs: [cluster-images, kube, capi, clusterctl, conntrack, haproxy, openssl]
   packages: [test/capi]
   covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
@@ -335,6 +359,7 @@ long:
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
+  estimatedMinutes: 20
   needs: [cluster-images, kube, capi, capv, capa, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
   packages: [test/capi]
   tests: ClusterOnVSphere
@@ -375,4 +400,5 @@ long:
 - name: race
   about: The unit and integration tests, nftables and the demo's tour under the race detector; takes an hour
   function: race_all
-  covers: [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry]
+  estimatedMinutes: 60
+  covers: [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry, test/framework]

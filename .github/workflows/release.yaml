@@ -10,6 +10,8 @@ concurrency: release-${{ github.ref }}
 env:
   # The image of config/proxy-envoy/envoy.yaml, followed by its digest. A release fails without it.
   ENVOY_IMAGE: ""
+  # The oldest commit whose long test results count. By default, that is the last one that changed code.
+  CANDIDATE: ""
 jobs:
   check:
     runs-on: ubuntu-24.04
@@ -20,7 +22,9 @@ jobs:
     steps:
     - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       with: {persist-credentials: false, fetch-depth: 0}
-    - run: hack/release-check.sh
+    - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+      with: {go-version: 1.26.x, cache: false}
+    - run: SINCE="$CANDIDATE" hack/release-check.sh
     # GitHub would create a missing environment without any protection.
     - name: Check that a release needs approval
       run: |

@@ -1,92 +1,93 @@
-// Command parts reads test/parts.yaml, and prints what hack/test.sh must run for a tier. It finds the tests
-// in the source, so that the script builds nothing that the selected tests do not need.
+// Command parts runs the parts of test/parts.yaml, and keeps the results of the long ones in test/results.yaml. It
+// finds the tests in the source, so that it builds nothing that the selected tests do not need.
 //
-// Each line of the output has these fields, separated by semicolons: the part's name, its prerequisites,
-// and either a function of the script, or a folder and the names of its tests.
+// Usage, in the repository's root:
+//
+//	parts run [-tier e2e|long] [-parts NAMES] [-run PATTERN] [-since COMMIT] [-budget DURATION]
+//	parts list [-since COMMIT] [-format text|json]
+//	parts check -since COMMIT
 package main
 
 import (
-	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
-	"text/tabwriter"
+	"time"
 )
 
-func main() {
-	tier := flag.String("tier", "long", "e2e or long")
-	names := flag.String("parts", "", "names of the parts to run, separated by spaces (default: all)")
-	pattern := flag.String("run", "", "regular expression for the names of the tests to run")
-	since := flag.String("since", "", "run only the parts that cover the changes since this commit")
-	list := flag.String("list", "", "describe the selected parts instead: text or json")
-	flag.Parse()
+const longTier = "long"
 
-	if err := run(*tier, strings.Fields(*names), *pattern, *since, *list); err != nil {
+type options struct {
+	tier, names, pattern, since, format string
+	// budget is 0 for no limit.
+	budget time.Duration
+}
+
+func main() {
+	var o options
+	flags := flag.NewFlagSet("parts run|list|check", flag.ExitOnError)
+	flags.StringVar(&o.tier, "tier", longTier, "e2e or long")
+	flags.StringVar(&o.names, "parts", "", "names of the parts, separated by spaces (default: all)")
+	flags.StringVar(&o.pattern, "run", "", "regular expression for the names of the tests to run")
+	flags.StringVar(&o.since, "since", "", "select the parts that the changes since this commit affect; for check, the oldest commit that counts")
+	flags.StringVar(&o.format, "format", "text", "format of the list: text, or json for only the names")
+	flags.Func("budget", "run the parts that most need it and fit in this time, such as 45m", o.setBudget)
+
+	if len(os.Args) < 2 {
+		flags.Usage()
+		os.Exit(2)
+	}
+	_ = flags.Parse(os.Args[2:]) // It exits after an error.
+	if err := execute(os.Args[1], o); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(tier string, names []string, pattern, since, list string) error {
-	parts, err := load(os.DirFS("."), tier)
-	if err != nil {
-		return err
+// setBudget accepts "", which is what the Makefile passes without BUDGET.
+func (o *options) setBudget(text string) (err error) {
+	if text == "" {
+		return nil
 	}
-	parts, err = selectByName(parts, names)
-	if err != nil {
-		return err
-	}
-	if since != "" {
-		changed, err := changedFiles(since)
-		if err != nil {
-			return err
-		}
-		parts = selectAffected(parts, changed)
-		fmt.Fprintf(os.Stderr, "The changes since %s affect %d parts: %s\n", since, len(parts), strings.Join(namesOf(parts), " "))
-	}
-
-	switch list {
-	case "json":
-		return json.NewEncoder(os.Stdout).Encode(namesOf(parts))
-	case "text":
-		table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-		for _, p := range parts {
-			fmt.Fprintf(table, "%s\t%s\n", p.Name, p.About)
-		}
-		return table.Flush()
-	}
-
-	steps, err := plan(parts, pattern, len(names) > 0)
-	if err != nil {
-		return err
-	}
-	if len(steps) == 0 && len(parts) > 0 {
-		return fmt.Errorf("no %s test matches RUN=%s", tier, pattern)
-	}
-	for _, s := range steps {
-		fmt.Printf("%s;%s;%s;%s;%s\n", s.part.Name, strings.Join(s.part.Needs, " "), s.part.Function, s.dir, strings.Join(s.tests, "|"))
+	o.budget, err = time.ParseDuration(text)
+	if err != nil || o.budget <= 0 {
+		return errors.New("BUDGET must be a positive duration, such as 45m or 2h")
 	}
 	return nil
 }
 
-// changedFiles returns the files in which the working tree differs from a commit. A renamed file has both names.
-func changedFiles(commit string) ([]string, error) {
-	var files []string
-	for _, args := range [][]string{
-		{"diff", "--name-only", "--no-renames", "--end-of-options", commit, "--"},
-		{"ls-files", "--others", "--exclude-standard"},
-	} {
-		git := exec.Command("git", args...)
-		git.Stderr = os.Stderr
-		out, err := git.Output()
-		if err != nil {
-			return nil, fmt.Errorf("listing the changes since %s: %w", commit, err)
-		}
-		for line := range strings.Lines(string(out)) {
-			files = append(files, strings.TrimSpace(line))
-		}
+func execute(command string, o options) error {
+	repo := checkout{dir: "."}
+	parts, err := load(os.DirFS(repo.dir), o.tier)
+	if err != nil {
+		return err
 	}
-	return files, nil
+	if command == "check" {
+		return checkResults(os.Stdout, repo, parts, o.since)
+	}
+
+	parts, err = selectByName(parts, strings.Fields(o.names))
+	if err != nil {
+		return err
+	}
+	if o.since != "" {
+		changed, err := repo.changedFiles(o.since)
+		if err != nil {
+			return err
+		}
+		parts = selectAffected(parts, changed)
+		fmt.Fprintf(os.Stderr, "The changes since %s affect %d parts: %s\n", o.since, len(parts), strings.Join(namesOf(parts), " "))
+	}
+
+	switch command {
+	case "list":
+		return list(os.Stdout, repo, parts, o.format)
+	case "run":
+		r := &runner{options: o, repo: repo, out: os.Stdout, environment: os.Environ()}
+		r.execute = r.executeSteps
+		return r.run(parts)
+	}
+	return fmt.Errorf("unknown command %q; use run, list or check", command)
 }

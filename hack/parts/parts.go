@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/build/constraint"
@@ -11,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"sigs.k8s.io/yaml"
 )
@@ -27,8 +29,20 @@ type part struct {
 	Function string   `json:"function"`
 	Covers   []string `json:"covers"`
 
+	EstimatedMinutes int `json:"estimatedMinutes"`
+
 	// own has the part's tests, and others those that other parts run from the same packages.
 	own, others []test
+	// frameworks lists the test helpers that its packages import, and the paths that may build its prerequisites.
+	frameworks []string
+}
+
+// defaultEstimatedMinutes is more than most parts take.
+const defaultEstimatedMinutes = 10
+
+// estimate returns the expected duration of a part that has no recorded pass.
+func (p *part) estimate() time.Duration {
+	return time.Duration(cmp.Or(p.EstimatedMinutes, defaultEstimatedMinutes)) * time.Minute
 }
 
 // test is a test or fuzz function.
@@ -55,6 +69,13 @@ func load(repository fs.FS, tier string) ([]*part, error) {
 
 	partsByDir := map[string][]*part{}
 	for _, p := range parts {
+		p.frameworks, err = frameworksOf(repository, p.Packages)
+		if err != nil {
+			return nil, err
+		}
+		for _, need := range p.Needs {
+			p.frameworks = append(p.frameworks, "hack/thirdparty/"+need, "hack/thirdparty/"+need+".sh")
+		}
 		for _, dir := range p.Packages {
 			partsByDir[dir] = append(partsByDir[dir], p)
 		}
@@ -185,7 +206,7 @@ func (p *part) covers(file string) bool {
 	contains := func(covered string) bool { return file == covered || strings.HasPrefix(file, covered+"/") }
 
 	switch {
-	case slices.ContainsFunc(p.own, inFile):
+	case slices.Contains(sharedModuleFiles, file), slices.ContainsFunc(p.own, inFile):
 		return true
 	case slices.ContainsFunc(p.others, inFile):
 		return false
@@ -200,8 +221,11 @@ func (p *part) covers(file string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(p.Covers, contains)
+	return slices.ContainsFunc(p.Covers, contains) || slices.ContainsFunc(p.frameworks, contains)
 }
+
+// sharedModuleFiles affect every part. Those of the other modules lie in folders that the parts list.
+var sharedModuleFiles = []string{"go.mod", "go.sum", "api/go.mod", "api/go.sum"}
 
 // step runs the function of a part, or some of its tests in one folder.
 type step struct {

@@ -87,13 +87,16 @@ func exampleRepository() fstest.MapFS {
 		tableFile: file(`
 long:
 - {name: general, packages: [test/a], covers: [internal/proxy]}
-- {name: special, packages: [test/a], tests: Special, covers: [charts, pages/guide.md]}
+- {name: special, needs: [kube], packages: [test/a], tests: Special, covers: [charts, pages/guide.md]}
 - {name: race, function: race_all}
 `),
 		"test/a/general_test.go": file("//go:build e2e || long\npackage a\nfunc TestMain() {}\nfunc TestGeneral() {}"),
 		"test/a/special_test.go": file("//go:build long\npackage a\nfunc TestSpecial() {}"),
 		"test/a/quick_test.go":   file("//go:build e2e\npackage a\nfunc TestQuick() {}"),
-		"test/a/unit_test.go":    file("package a\nfunc TestUnit() {}"),
+		"test/a/unit_test.go":    file("package a\nimport _ \"fairlead.dev/fairlead/test/framework/lan\"\nfunc TestUnit() {}"),
+
+		"test/framework/lan/lan.go":      file("package lan\nimport _ \"fairlead.dev/fairlead/test/framework/netns\""),
+		"test/framework/lan/lan_test.go": file("package lan\nimport _ \"fairlead.dev/fairlead/test/framework/browser\""),
 	}
 }
 
@@ -108,6 +111,13 @@ func TestChangesSelectParts(t *testing.T) {
 		"test/a/special_test.go":        "special",
 		"test/a/helpers_test.go":        "general special",
 		"test/a/testdata/install.sh":    "general special",
+
+		"go.mod":                            "general special race",
+		"test/framework/lan/lan.go":         "general special",
+		"test/framework/netns/netns.go":     "general special",
+		"test/framework/lan/lan_test.go":    "",
+		"test/framework/browser/browser.go": "",
+		"hack/thirdparty/kube/go.mod":       "special",
 	} {
 		if got := strings.Join(namesOf(selectAffected(parts, []string{file})), " "); got != want {
 			t.Errorf("a change to %s selects %q, want %q", file, got, want)

@@ -123,9 +123,9 @@ func TestSlowAPIServers(t *testing.T) {
 }
 
 func newSlowClusters(t *testing.T) slowClusters {
-	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("API_FAULT_SEED"), "1"), 10, 64)
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("FAIRLEAD_API_FAULT_SEED"), "1"), 10, 64)
 	kubetest.Must(t, err)
-	t.Logf("creating the clusters; API_FAULT_SEED=%d", seed)
+	t.Logf("creating the clusters; FAIRLEAD_API_FAULT_SEED=%d", seed)
 
 	c := slowClusters{t: t, began: time.Now()}
 	network := newPrivateNetwork(t)

@@ -1,6 +1,7 @@
 package release_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,15 +9,18 @@ import (
 	"testing"
 )
 
-// reviewedRepository commits the project's workflows to a new repository, as its branch main.
+// reviewedRepository commits the project's workflows to a new repository, as its branch main. Its Makefile stands
+// in for hack/parts, and accepts only that commit as the candidate.
 const reviewedRepository = `
 	cp -R --parents .github config/proxy-envoy/envoy.yaml hack/release-check.sh "$0"
 	cd "$0"
+	echo 'check-results: ; test "$(SINCE)" = "$$(git rev-parse tested)"' >Makefile
 	git init -q
 	git config user.name test
 	git config user.email test@example.com
 	git add .
 	git commit -qm reviewed
+	git tag tested
 	git update-ref refs/remotes/origin/main HEAD
 	export ENVOY_IMAGE="$(grep -o 'envoyproxy/.*' config/proxy-envoy/envoy.yaml)@sha256:$(printf %064d 0)"
 `
@@ -33,6 +37,20 @@ func run(t *testing.T, script string) (string, error) {
 func TestCheckAcceptsTheWorkflows(t *testing.T) {
 	if out, err := run(t, reviewedRepository+"hack/release-check.sh"); err != nil {
 		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+// commitToMain is a format whose parameter is a file.
+const commitToMain = "mkdir -p test; echo >%s; git add .; git commit -qm more; git update-ref refs/remotes/origin/main HEAD\n"
+
+func TestCheckAcceptsResultsOfCandidate(t *testing.T) {
+	for _, script := range []string{
+		fmt.Sprintf(commitToMain, "test/results.yaml") + fmt.Sprintf(commitToMain, "CHANGELOG.md"),
+		fmt.Sprintf(commitToMain, "fix.go") + "export SINCE=$(git rev-parse tested)\n",
+	} {
+		if out, err := run(t, reviewedRepository+script+"hack/release-check.sh"); err != nil {
+			t.Errorf("%s%v:\n%s", script, err, out)
+		}
 	}
 }
 
@@ -58,6 +76,11 @@ func TestCheckRefusesUnreviewedOrUnpinnedInput(t *testing.T) {
 			name:   "unknown main",
 			change: "git update-ref -d refs/remotes/origin/main",
 			want:   "cannot find the branch origin/main",
+		},
+		{
+			name:   "code that the long tests have not seen",
+			change: fmt.Sprintf(commitToMain, "fix.go"),
+			want:   "not every long part has passed",
 		},
 		{
 			name:   "action with a tag",

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -412,4 +413,27 @@ func (w *world) checkLogs() {
 			w.t.Errorf("%s: %s", filepath.Base(path), line)
 		}
 	}
+}
+
+// soak plays the rounds of a seed until the duration has passed.
+func soak(t *testing.T, seed uint64, duration time.Duration) {
+	t.Logf("seed %d: %s", seed, TopologyOf(seed))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("repeat this with: make soak SEED=%d DURATION=%s", seed, duration)
+		}
+	})
+
+	w := startWorld(t, TopologyOf(seed))
+	end := time.Now().Add(duration)
+	for round := range Rounds(seed) {
+		if !w.play(round) {
+			return
+		}
+		if time.Now().After(end) {
+			break
+		}
+	}
+	w.checkLeaks()
+	w.checkLogs()
 }
