@@ -5,7 +5,6 @@ package upgrade
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,16 +27,8 @@ func buildBinaries(t *testing.T, commits []string) (commit, before, now string) 
 	if commit, err = chooseBaseline(root, commits); err != nil {
 		t.Fatal(err)
 	}
-	before = filepath.Join(root, "bin", "fairlead-"+commit[:12])
-	if _, err := os.Stat(before); err != nil {
-		source := t.TempDir()
-		archive := filepath.Join(source, "source.tar")
-		mustRun(t, root, "git", "archive", "--format=tar", "--output="+archive, commit)
-		mustRun(t, source, "tar", "-xf", archive)
-		// Build under a temporary name so that a partial binary is never cached.
-		mustRun(t, source, "go", "build", "-o", before+".new", "./cmd/fairlead")
-		kubetest.Must(t, os.Rename(before+".new", before))
-	}
+	before, err = Build(commit, "cmd/fairlead")
+	kubetest.Must(t, err)
 	return commit, before, kubetest.Build(t, "cmd/fairlead")
 }
 
@@ -47,20 +38,17 @@ func candidates(t *testing.T) []string {
 	if commit := os.Getenv(fromEnv); commit != "" {
 		return []string{commit}
 	}
-	b, err := os.ReadFile("baseline")
-	kubetest.Must(t, err)
-	return strings.Fields(string(b))
+	return []string{Baseline()}
 }
 
 // chooseBaseline returns the full hash of the first commit whose code differs from the working
 // tree.
 func chooseBaseline(root string, commits []string) (string, error) {
 	for _, commit := range commits {
-		out, err := run(root, "git", "rev-parse", "--verify", "--quiet", commit+"^{commit}")
+		commit, err := resolve(root, commit)
 		if err != nil {
-			return "", fmt.Errorf("baseline commit %s is not in this clone; run `git fetch --unshallow`, or clone without --depth: %w", commit, err)
+			return "", err
 		}
-		commit = strings.TrimSpace(out)
 		if _, err := run(root, "git", append([]string{"diff", "--quiet", commit, "--"}, sourceDirs...)...); err != nil {
 			return commit, nil
 		}
@@ -73,16 +61,6 @@ func mustRun(t *testing.T, dir, name string, args ...string) {
 	if _, err := run(dir, name, args...); err != nil {
 		t.Fatal(err)
 	}
-}
-
-func run(dir, name string, args ...string) (string, error) {
-	c := exec.Command(name, args...)
-	c.Dir, c.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	out, err := c.CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, out)
-	}
-	return string(out), nil
 }
 
 func TestChooseBaseline(t *testing.T) {

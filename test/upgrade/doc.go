@@ -5,4 +5,7 @@
 // The old version is built from the commit in the file named baseline, or from
 // FAIRLEAD_UPGRADE_FROM if set. The new version is built from the working tree. The oldest agent is
 // built from the tag of its release if that exists, and is otherwise the old version.
+//
+// TestUpgradeToNextVersion instead treats the working tree as the old version. It adds API fields to
+// a copy of it, as a later release would.
 package upgrade

@@ -62,17 +62,17 @@ func start(t *testing.T, dataplane string) *fixture {
 	t.Helper()
 	s := &fixture{t: t, dataplane: dataplane}
 	s.commit, s.oldBinary, s.newBinary = buildBinaries(t, candidates(t))
-	s.startFleet(s.oldBinary)
+	s.startFleet(s.oldBinary, 1)
 	s.startEnvoys()
 	kubetest.Must(t, s.installOld(t.Context()))
 	s.serveExamples()
 	return s
 }
 
-func (s *fixture) startFleet(binary string) {
+func (s *fixture) startFleet(binary string, tenants int) {
 	s.t.Helper()
 	s.Fleet = kubetest.StartFleet(s.t, envoytest.Enable(fleet.Options{
-		Binary: binary, Dataplane: s.dataplane, Namespaces: s.dataplane == "nftables", HostAddresses: true, Tenants: 1,
+		Binary: binary, Dataplane: s.dataplane, Namespaces: s.dataplane == "nftables", HostAddresses: true, Tenants: tenants,
 		OnCrash: func(what string) { s.t.Error(what) },
 	}))
 	s.tenant = s.Tenants[0]

@@ -24,7 +24,7 @@ func TestOldestAgent(t *testing.T) {
 	s.commit, s.oldBinary, s.newBinary = buildBinaries(t, oldestAgentCandidates(t, root))
 	t.Logf("the agent is built from commit %s", s.commit)
 
-	s.startFleet(s.newBinary)
+	s.startFleet(s.newBinary, 1)
 	envoytest.Start(t, s.Fleet, envoytest.Options{})
 	kubetest.Must(t, s.change(ctx, agent, s.oldBinary))
 	s.serveExamples()

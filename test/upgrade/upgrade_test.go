@@ -5,6 +5,7 @@ package upgrade
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -146,7 +147,11 @@ func (s *fixture) change(ctx context.Context, p component, binary string) error 
 	case manager:
 		return s.Manager.Replace(ctx, binary)
 	case agent:
-		return s.tenant.Agent.Replace(ctx, binary)
+		var errs []error
+		for _, tenant := range s.Tenants {
+			errs = append(errs, tenant.Agent.Replace(ctx, binary))
+		}
+		return errors.Join(errs...)
 	}
 	for _, proxy := range s.Proxies {
 		if proxy == s.pinned {
