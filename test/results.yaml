@@ -1,7 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 upgrade:
-  commit: 1a1d3b698617a4887c3ac88a996b01af663a4830
-  date: "2027-01-04T12:53:36Z"
-  lastFailure: "2027-01-04T12:53:36Z"
+  commit: 933ea4335850031802aa5098c4a62e024224052c
+  date: "2027-01-04T13:01:19Z"
+  lastFailure: "2027-01-04T13:01:19Z"
   result: failed
-  seconds: 454
+  seconds: 437
