@@ -101,6 +101,9 @@ func needsShortPath(step lb.Step) bool {
 }
 
 // socketOptions returns the options of all TCP sockets. Accepted sockets inherit them from their listener.
+//
+// Do not change the options of listeners between releases. A running Envoy would replace its listening sockets
+// during the upgrade, and the kernel would reset the connections that it has not accepted yet.
 func socketOptions() []*corev3.SocketOption {
 	const protocolTCP, notSentLowWatermark = 6, 25 // IPPROTO_TCP and TCP_NOTSENT_LOWAT on Linux
 	return []*corev3.SocketOption{{

@@ -159,8 +159,9 @@ func (s *session) addClusters(ctx context.Context) error {
 	xds.ensureFirstResponse(xds.clusters)
 
 	for _, cluster := range sent {
-		// A changed cluster waits for its endpoints, but does not request them again.
-		delete(xds.endpoints.held, cluster.Name)
+		// A changed cluster waits for its endpoints, but does not request them again. After a reconnect, Envoy
+		// may not even have said yet which endpoints it has.
+		xds.endpoints.awaited[cluster.Name] = true
 	}
 	xds.offer(xds.endpoints, endpoints...)
 	if err := xds.settle(ctx); err != nil {

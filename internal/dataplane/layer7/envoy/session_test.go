@@ -342,6 +342,23 @@ func TestRestartedProxyResendsNothing(t *testing.T) {
 	f.expect("updates", f.takeUpdates())
 }
 
+// Envoy reports the endpoints that it has only after its clusters, which the proxy may have replaced by then.
+func TestClusterChangedDuringRestartGetsItsEndpointsAgain(t *testing.T) {
+	f := newFixture(t)
+	host := f.host("a.test", f.rule("a", "/"))
+	f.apply(host)
+	f.stop()
+	f.takeUpdates()
+
+	id := host.Rules[0].Backend
+	f.backends[id] = &layer7.Backend{Endpoints: f.backends[id].Endpoints, MaxRequests: 5}
+	server, dir := startServer(t, Options{}, f.config(host))
+	f.server = server
+	f.connect(server, dir)
+	f.apply(host)
+	f.expect("updates", f.takeUpdates(), "Cluster http/blue/a", "ClusterLoadAssignment http/blue/a")
+}
+
 // Envoy can reject a secret between two updates. If it then unsubscribes, no answer clears the error.
 func TestRenewedCertificateDoesNotInheritLateRejection(t *testing.T) {
 	id := lb.CertificateID{Tenant: "blue", Name: "a.test"}

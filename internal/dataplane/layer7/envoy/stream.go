@@ -66,6 +66,8 @@ type collection struct {
 	offered             map[string]*resource
 	// held maps the resources that Envoy may have to their versions, or to "" if those are unknown.
 	held map[string]string
+	// awaited holds the resources that Envoy needs again, even if it has their current version.
+	awaited map[string]bool
 	// rejected holds Envoy's error for each resource whose last update failed.
 	rejected map[string]string
 }
@@ -87,6 +89,7 @@ func newStream(grpc discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResour
 		c.subscribed = map[string]bool{}
 		c.offered = map[string]*resource{}
 		c.held = map[string]string{}
+		c.awaited = map[string]bool{}
 		c.rejected = map[string]string{}
 	}
 	go s.receive()
@@ -192,8 +195,9 @@ func (s *stream) handle(c *collection, request *discoveryv3.DeltaDiscoveryReques
 func (s *stream) offer(c *collection, resources ...*resource) (sent []*resource) {
 	for _, r := range resources {
 		c.offered[r.Name] = r
-		if (c.wildcard || c.subscribed[r.Name]) && c.held[r.Name] != r.Version {
+		if (c.wildcard || c.subscribed[r.Name]) && (c.held[r.Name] != r.Version || c.awaited[r.Name]) {
 			c.held[r.Name] = r.Version
+			delete(c.awaited, r.Name)
 			sent = append(sent, r)
 		}
 	}
@@ -222,6 +226,7 @@ func (s *stream) retain(c *collection, keep []*resource) (removed []string) {
 		c.offered[r.Name] = r
 	}
 	maps.DeleteFunc(c.rejected, func(name, _ string) bool { return c.offered[name] == nil })
+	maps.DeleteFunc(c.awaited, func(name string, _ bool) bool { return c.offered[name] == nil })
 	if !c.removable {
 		return nil
 	}
