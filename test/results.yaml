@@ -1,7 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 upgrade:
-  commit: 933ea4335850031802aa5098c4a62e024224052c
-  date: "2027-01-04T13:01:19Z"
+  commit: 1e262e913e17b437417cbe5e582729a44064b01f
+  date: "2027-01-04T13:09:09Z"
   lastFailure: "2027-01-04T13:01:19Z"
-  result: failed
-  seconds: 437
+  result: passed
+  seconds: 359
