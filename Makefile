@@ -52,7 +52,7 @@ long-parts: ## Show the parts of test-long with their last results; accepts SINC
 check-results: ## Fail unless every long part has passed at SINCE=<commit> or later
 	@go run ./hack/parts check -since '$(SINCE)'
 
-check: plugins ## Run linters, and verify that go.mod and generated files are up to date
+check: ## Run linters, and verify that go.mod and generated files are up to date
 	@for m in . api bootstrap hack/thirdparty/conformance hack/thirdparty/kine hack/thirdparty/oauth2proxy providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check

@@ -64,17 +64,6 @@ e2e:
   about: The dashboard in a browser
   needs: [build, kube, chromium]
   packages: [test/dashboard]
-- name: capi
-  about: A rollout with Cluster API's controllers
-  needs: [build, kube, capi, nft]
-  packages: [test/capi]
-- name: haproxy
-  about: The HAProxy provider
-  needs: [build, kube, haproxy]
-  packages: [providers/haproxy/test]
-- name: race
-  about: The packages with the most concurrency under the race detector
-  function: race_sample
 
 long:
 # Proxies and data planes
@@ -261,10 +250,11 @@ long:
   about: Publishing a release to a local registry, and installing it
   estimatedMinutes: 20
   # The test's network has no module proxy, so the prerequisites build each module once.
-  needs: [cluster-images, release-tools, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
+  needs: [cluster-images, release-tools, plugins, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
   packages: [test/cluster]
   tests: ^TestRelease$
-  covers: [.goreleaser.yaml, hack/release.sh, hack/thirdparty/release-tools.sh, hack/components, hack/image, cmd/kubectl-fairlead, docs/guides/verify-a-release.md]
+  covers: [.goreleaser.yaml, hack/release.sh, hack/thirdparty/release-tools.sh, hack/components, hack/image, cmd/kubectl-fairlead,
+    internal/cli, docs/guides/verify-a-release.md]
 
 # Real clusters
 - name: cluster
@@ -377,7 +367,7 @@ long:
   packages: [test/providers, provider/providertest]
   covers: [provider, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
 - name: haproxy
-  about: The HAProxy provider on two hosts
+  about: The HAProxy provider, also on two hosts
   needs: [build, kube, haproxy]
   packages: [providers/haproxy/test]
   covers: [provider, providers/haproxy]
@@ -397,6 +387,11 @@ long:
   packages: [bootstrap/test]
   covers: [bootstrap]
 
+- name: race-sample
+  about: The packages with the most concurrency under the race detector
+  function: race_sample
+  estimatedMinutes: 3
+  covers: [internal/model/lb, internal/dataplane/health, internal/dataplane/builtin, test/framework/traffic]
 - name: race
   about: The unit and integration tests, nftables and the demo's tour under the race detector; takes an hour
   function: race_all
