@@ -39,7 +39,8 @@ func PatchGenerated(ctx context.Context, c client.Client, old, next client.Objec
 // not depend on the spec, so it is in place before the administrator uses a new field. After a write, o is stale,
 // and the caller should wait for the watch to deliver the new version.
 func DeclareIgnorable(ctx context.Context, c client.Client, o client.Object) (wrote bool, _ error) {
-	if skew.IsDeclared(o) {
+	// After a rollback, only the newer version's list can exempt the fields that this one lacks.
+	if skew.IsDeclared(o) || skew.UnknownOf(o).InSpec {
 		return false, nil
 	}
 

@@ -80,7 +80,13 @@ func TestUpgradeToNextVersion(t *testing.T) {
 		if err := s.waitForNextFields(ctx); err != nil {
 			return err
 		}
+		if err := s.patchClasses(ctx, `{"spec": {"nextSetting": true}}`); err != nil {
+			return err
+		}
 		if err := s.whileRestricted(ctx, func() error { return s.switchVersions(ctx, everyOrder...) }); err != nil {
+			return err
+		}
+		if err := s.patchClasses(ctx, `{"spec": {"nextSetting": null}}`); err != nil {
 			return err
 		}
 		if err := s.checkCheckpointAfterRollback(ctx); err != nil {
@@ -175,6 +181,19 @@ func (s *nextFixture) waitForNextFields(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+func (s *nextFixture) patchClasses(ctx context.Context, patch string) error {
+	classes := &v1alpha1.LoadBalancerClassList{}
+	if err := s.Hub.API.List(ctx, classes); err != nil {
+		return err
+	}
+	for _, class := range classes.Items {
+		if err := s.Hub.API.Patch(ctx, &class, client.RawPatch(types.MergePatchType, []byte(patch)), client.FieldValidation("Strict")); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // whileRestricted gives the second Tenant the new restriction, and checks that its Ingress serves no request until

@@ -47,6 +47,12 @@ var nextFields = []nextField{
 	{"api/fairlead/v1alpha1/tenant_types.go", "TenantSpec", `oldProxy:"ignore"`, "tenants.fairlead.dev", "spec.nextRestriction"},
 	{routeTypes, "RouteRule", "", routeCRD, "spec.virtualHosts.[].rules.[].nextRestriction"},
 
+	// An administrator can set this, and it has no effect.
+	{
+		"api/fairlead/v1alpha1/loadbalancerclass_types.go", "LoadBalancerClassSpec", `oldProxy:"ignore"`,
+		"loadbalancerclasses.fairlead.dev", "spec.nextSetting",
+	},
+
 	// The manager sets this on every Route.
 	{routeTypes, "RouteStatus", "", routeCRD, "status.nextStatus"},
 }

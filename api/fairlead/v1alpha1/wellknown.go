@@ -184,8 +184,9 @@ const (
 	// Lease.
 	AnnotationVersion = "fairlead.dev/version"
 	// AnnotationIgnorableFields lists the spec fields that an older component can ignore if it does not know
-	// them. The writer of the object sets it, or the manager if that is an administrator. Any other unknown
-	// field may restrict access, so the component refuses the traffic that depends on the object.
+	// them. Agents and the manager set it on the objects that they generate, and the manager also on
+	// Tenants and LoadBalancerClasses. Any other unknown field may restrict access, so the component refuses
+	// the traffic that depends on the object.
 	AnnotationIgnorableFields = "fairlead.dev/ignorable-fields"
 	// AnnotationAgentLacks names a setting that the agent's version does not know, such as "spec.example of
 	// the Tenant". On a LoadBalancer or Route, it makes the hub refuse the traffic. On the agent's Lease, it

@@ -8,7 +8,7 @@
 //   - A writer rewrites its own objects if they have unknown fields, so that they converge after a rollback.
 //
 // The tag oldProxy applies to older proxies and managers, and oldAgent to the agent's copy of a Tenant. A tag
-// covers all fields below its own. It has one of these values:
+// applies to readers that lack its own field, not to those that lack only a field below it. It has one of these values:
 //
 //	ignore=VALUE  Ignore the field if it has this value, which writers set without being asked.
 //	ignore        Ignore the field, because it does not concern this reader or only refines a default.

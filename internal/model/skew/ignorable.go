@@ -27,6 +27,8 @@ type exemption struct {
 	Value *string `json:"value,omitempty"`
 	// Warn makes the reader report that it ignores the field.
 	Warn bool `json:"warn,omitempty"`
+	// ExceptManager is true for a field of a Tenant that agents need. A manager that lacks it cannot pass it on.
+	ExceptManager bool `json:"exceptManager,omitempty"`
 }
 
 // exemptions is the content of v1alpha1.AnnotationIgnorableFields. Its keys are like Field.SchemaPath.
@@ -41,9 +43,12 @@ func exemptionsOf(o metav1.Object) exemptions {
 	return all
 }
 
-// lookUp returns the exemption that covers a field with its value.
-func (all exemptions) lookUp(field Field) (_ exemption, found bool) {
+// lookUp returns the exemption that lets a reader ignore a field with its value.
+func (all exemptions) lookUp(field Field, reader string) (_ exemption, found bool) {
 	e, found := all[field.SchemaPath]
+	if e.ExceptManager && reader == Manager {
+		return exemption{}, false
+	}
 	return e, found && (e.Value == nil || *e.Value == format(field.Value))
 }
 
@@ -81,15 +86,32 @@ type declarationKey struct {
 
 // declaration returns the annotation's value, or "" if no field of the kind has a tag for the audience.
 var declaration = memoize(func(key declarationKey) string {
-	all := exemptions{}
-	if spec, found := jsonFields(key.kind)["spec"]; found {
-		all.addTagged("spec", spec.Type, key.audience)
-	}
+	all := taggedFields(key.kind, key.audience)
 	if len(all) == 0 {
 		return ""
 	}
+	if key.kind == reflect.TypeFor[v1alpha1.Tenant]() && key.audience == OldProxy {
+		all.requireAgentsFields(taggedFields(key.kind, OldAgent))
+	}
 	return format(all)
 })
+
+func taggedFields(kind reflect.Type, audience Audience) exemptions {
+	all := exemptions{}
+	if spec, found := jsonFields(kind)["spec"]; found {
+		all.addTagged("spec", spec.Type, audience)
+	}
+	return all
+}
+
+// requireAgentsFields sets ExceptManager for the fields that an agent cannot always ignore.
+func (all exemptions) requireAgentsFields(ofAgent exemptions) {
+	for path, e := range all {
+		agents, found := ofAgent[path]
+		e.ExceptManager = !found || agents.Value != nil && !reflect.DeepEqual(agents.Value, e.Value)
+		all[path] = e
+	}
+}
 
 // addTagged adds an exemption for each field below path that has a tag for the audience.
 func (all exemptions) addTagged(path string, goType reflect.Type, audience Audience) {

@@ -3,11 +3,17 @@ package skew
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // oldObject and newObject are two versions of a kind.
@@ -152,6 +158,70 @@ func TestAgentLacksReplacesMalformedValues(t *testing.T) {
 		o := &metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationAgentLacks: value}}
 		if got := AgentLacks(o); got != want {
 			t.Errorf("%.40q: got %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestOldManagerCannotIgnoreWhatAgentsNeed(t *testing.T) {
+	all := taggedFields(reflect.TypeFor[newObject](), OldProxy)
+	all.requireAgentsFields(taggedFields(reflect.TypeFor[newObject](), OldAgent))
+
+	for _, c := range []struct {
+		path, reader string
+		want         bool
+	}{
+		{"spec.agentOnly", "proxy edge-1", true},
+		{"spec.agentOnly", Manager, false},
+		{"spec.tuning", Manager, true},
+	} {
+		if _, got := all.lookUp(Field{SchemaPath: c.path}, c.reader); got != c.want {
+			t.Errorf("%s can ignore %s: got %t, want %t", c.reader, c.path, got, c.want)
+		}
+	}
+}
+
+// Nothing publishes the tags of other kinds, so they would have no effect.
+func TestTagsAreValidAndOnSupportedKinds(t *testing.T) {
+	scheme := runtime.NewScheme()
+	builder := runtime.NewSchemeBuilder(clusterv1.AddToScheme, v1alpha1.AddToScheme, ingressv1.AddToScheme, policyv1.AddToScheme)
+	if err := builder.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+	supported := map[Audience][]string{
+		OldProxy: {"LoadBalancer", "LoadBalancerClass", "Route", "TargetGroup", "Tenant"},
+		OldAgent: {"Tenant"},
+	}
+
+	for audience, kinds := range supported {
+		// Other kinds can share a tagged struct with these.
+		published := map[reflect.Type]bool{}
+		for kind, goType := range scheme.AllKnownTypes() {
+			if slices.Contains(kinds, kind.Kind) {
+				taggedFields(goType, audience) // It panics for an invalid tag.
+				visitStructs(jsonFields(goType)["spec"].Type, func(s reflect.Type) { published[s] = true })
+			}
+		}
+
+		for _, goType := range scheme.AllKnownTypes() {
+			visitStructs(goType, func(s reflect.Type) {
+				for name, field := range jsonFields(s) {
+					if _, isTagged := field.Tag.Lookup(string(audience)); isTagged && !published[s] {
+						t.Errorf("%s.%s has the tag %s, which works only in the spec of %q", s.Name(), name, audience, kinds)
+					}
+				}
+			})
+		}
+	}
+}
+
+func visitStructs(goType reflect.Type, visit func(reflect.Type)) {
+	switch goType.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map:
+		visitStructs(goType.Elem(), visit)
+	case reflect.Struct:
+		visit(goType)
+		for _, field := range jsonFields(goType) {
+			visitStructs(field.Type, visit)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func Find(data []byte, o metav1.Object, reader string) (Unknown, error) {
 
 	exempt := exemptionsOf(o)
 	for _, field := range inSpec {
-		switch e, found := exempt.lookUp(field); {
+		switch e, found := exempt.lookUp(field, reader); {
 		case !found:
 			u.Required = cmp.Or(u.Required, field.Path)
 		case e.Warn:
