@@ -36,9 +36,9 @@ check_envoy() {
     problem "Envoy's image is not pinned; set ENVOY_IMAGE in .github/workflows/release.yaml to $image@sha256:DIGEST"
 }
 
-# Without SINCE, the candidate is the last commit that changed more than the results and the documentation.
+# Without SINCE, the candidate is the last commit that changed more than the results. Tests run the guides too.
 check_results() {
-  local candidate=${SINCE:-$(git rev-list -1 HEAD -- . ':!test/results.yaml' ':!docs' ':!*.md')}
+  local candidate=${SINCE:-$(git rev-list -1 HEAD -- . ':!test/results.yaml')}
   make -s check-results SINCE="$candidate" >&2 || problem "not every long part has passed since commit $candidate"
 }
 

@@ -1,7 +1,2 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
-upgrade:
-  commit: 1e262e913e17b437417cbe5e582729a44064b01f
-  date: "2027-01-04T13:09:09Z"
-  lastFailure: "2027-01-04T13:01:19Z"
-  result: passed
-  seconds: 359
+upgrade: {"commit":"1e262e913e17b437417cbe5e582729a44064b01f","result":"passed","date":"2027-01-04T13:09:09Z","seconds":359,"lastFailure":"2027-01-04T13:01:19Z"}

@@ -10,7 +10,7 @@ concurrency: release-${{ github.ref }}
 env:
   # The image of config/proxy-envoy/envoy.yaml, followed by its digest. A release fails without it.
   ENVOY_IMAGE: ""
-  # The oldest commit whose long test results count. By default, that is the last one that changed code.
+  # The oldest commit whose long test results count. By default, that is the last one that changed more than those results.
   CANDIDATE: ""
 jobs:
   check:

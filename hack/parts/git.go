@@ -25,7 +25,11 @@ func (c checkout) git(args ...string) (string, error) {
 
 // resolve returns the full hash of a commit.
 func (c checkout) resolve(commit string) (string, error) {
-	return c.git("rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
+	hash, err := c.git("rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
+	if err != nil {
+		return "", fmt.Errorf("cannot find the commit %s: %w", commit, err)
+	}
+	return hash, nil
 }
 
 // isAncestor reports whether later contains the commit earlier. It returns false if either is unknown.

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,22 +42,35 @@ func (r result) duration() time.Duration { return time.Duration(r.Seconds) * tim
 // results is the content of resultsFile, by the name of the part.
 type results map[string]result
 
+// readResults reads each line by itself, because Git merges two versions of the file by keeping the lines of both.
 func readResults(repo checkout) (results, error) {
-	all := results{}
 	text, err := os.ReadFile(filepath.Join(repo.dir, resultsFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return all, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if err := yaml.UnmarshalStrict(text, &all); err != nil {
-		return nil, fmt.Errorf("parsing %s: %w; restore it from Git", resultsFile, err)
-	}
-	if all == nil {
-		return results{}, nil // The file has only comments.
+
+	all := results{}
+	for line := range bytes.Lines(text) {
+		var one results
+		if err := yaml.UnmarshalStrict(line, &one); err != nil {
+			return nil, fmt.Errorf("parsing %s: %w; restore it from Git", resultsFile, err)
+		}
+		for name, r := range one {
+			all.add(name, r)
+		}
 	}
 	return all, nil
+}
+
+// add keeps the later of r and the part's known result, and the later of their failures.
+func (all results) add(name string, r result) {
+	known := all[name]
+	lastFailure := slices.MaxFunc([]time.Time{known.LastFailure, r.LastFailure}, time.Time.Compare)
+	if r.Date.Before(known.Date) { //wallclock: the dates are from other processes
+		r = known
+	}
+	r.LastFailure = lastFailure
+	all[name] = r
 }
 
 // saveResult replaces the result of one part.
@@ -70,11 +85,15 @@ func saveResult(repo checkout, name string, next result) error {
 	}
 	all[name] = next
 
-	text, err := yaml.Marshal(all)
-	if err != nil {
-		return err
+	text := []byte(resultsHeader)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		line, err := json.Marshal(all[name])
+		if err != nil {
+			return err
+		}
+		text = fmt.Appendf(text, "%s: %s\n", name, line)
 	}
-	return os.WriteFile(filepath.Join(repo.dir, resultsFile), append([]byte(resultsHeader), text...), 0o644)
+	return os.WriteFile(filepath.Join(repo.dir, resultsFile), text, 0o644)
 }
 
 // need says why a part should run. Lower values are more urgent.
@@ -187,6 +206,9 @@ func age(repo checkout, r result) string {
 func checkResults(out io.Writer, repo checkout, parts []*part, since string) error {
 	if since == "" {
 		return errors.New("name the oldest commit whose results count, as in: make check-results SINCE=main~3")
+	}
+	if isShallow, _ := repo.git("rev-parse", "--is-shallow-repository"); isShallow == "true" {
+		return errors.New("the check needs the whole history; run git fetch --unshallow")
 	}
 	oldest, err := repo.resolve(since)
 	if err != nil {

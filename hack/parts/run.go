@@ -74,7 +74,7 @@ func (r *runner) runWithinBudget(parts []*part, stepsOf map[*part][]step) error 
 		case s.need == isCurrent:
 		case expected > r.budget:
 			tooLong = append(tooLong, fmt.Sprintf("%s (%s)", s.Name, expected))
-		case expected > r.budget-time.Since(r.started):
+		case expected > r.budget-time.Since(r.started).Truncate(time.Minute):
 			postponed = append(postponed, s.Name)
 		default:
 			if err := r.runPart(s.part, stepsOf[s.part]); err != nil {
@@ -90,7 +90,7 @@ func (r *runner) runWithinBudget(parts []*part, stepsOf map[*part][]step) error 
 		r.summarize("Too long for a budget of %s, so run them with PART: %s", r.budget, strings.Join(tooLong, ", "))
 	}
 	if len(r.summary) == 0 {
-		r.summarize("Every part has passed, and no change since then affects it")
+		r.summarize("Nothing to run: none of the %d selected parts has failed, never ran or is affected by a change", len(parts))
 	}
 	return nil
 }
@@ -120,6 +120,9 @@ func (r *runner) runPart(p *part, steps []step) error {
 
 	after, changed := r.recordableCommit()
 	obstacle = cmp.Or(obstacle, changed)
+	if errors.Is(err, errPrerequisite) {
+		obstacle = errPrerequisite // A failed download says nothing about the tests.
+	}
 	if obstacle == nil && after != commit {
 		obstacle = errors.New("the commit changed during the run")
 	}
@@ -138,6 +141,8 @@ func (r *runner) runPart(p *part, steps []step) error {
 	}
 	return nil
 }
+
+var errPrerequisite = errors.New("a prerequisite could not be built or installed")
 
 var (
 	// skippedTest matches the reports of "go test -v" and of gotestsum.
@@ -170,7 +175,7 @@ func (r *runner) executeSteps(p *part, steps []step, out io.Writer) (time.Durati
 		return cmd.Run()
 	}
 	if err := script(append([]string{"prepare"}, p.Needs...)...); err != nil {
-		return 0, err
+		return 0, errPrerequisite
 	}
 
 	subtests := ""

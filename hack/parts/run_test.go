@@ -174,7 +174,7 @@ func TestBudgetRunsWhatMostNeedsIt(t *testing.T) {
 		for _, c := range []struct{ ran, note string }{
 			{"e d b", "Left for another run: a\n"},
 			{"a", ""},
-			{"", "Every part has passed"},
+			{"", "Nothing to run"},
 		} {
 			p.mustRun(options{budget: 35 * time.Minute})
 			if got := strings.Join(p.ran, " "); got != c.ran || !strings.Contains(p.output.String(), c.note) {
@@ -242,6 +242,31 @@ func TestListShowsResultAndAge(t *testing.T) {
 		const want = "b never ran - - - a passed, changed since 2d, 1 commits 10m0s -"
 		if got := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.HasSuffix(got, want) {
 			p.Errorf("got %q and the error %v, want it to end with %q", got, err, want)
+		}
+	})
+}
+
+func TestMergedRecordHasLatestResults(t *testing.T) {
+	withProject(t, func(p *project) {
+		attributes, err := os.ReadFile("../../.gitattributes")
+		if err := errors.Join(err, os.WriteFile(filepath.Join(p.repo.dir, ".gitattributes"), attributes, 0o644)); err != nil {
+			p.Fatal(err)
+		}
+		p.commit()
+		p.mustRun(options{names: "a"})
+		base := p.commit()
+
+		p.behavior["a"] = fail
+		_ = p.run(options{names: "a b"})
+		other := p.commit()
+		p.git("reset", "-q", "--hard", base)
+		delete(p.behavior, "a")
+		p.mustRun(options{names: "a c"})
+		p.commit()
+
+		p.git("merge", "-q", "--no-edit", other)
+		if got := p.results(); len(got) != 3 || got["a"].Result != passed || got["a"].LastFailure.IsZero() {
+			p.Errorf("got %+v, want three parts, and for a its pass and its failure", got)
 		}
 	})
 }

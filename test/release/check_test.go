@@ -45,7 +45,7 @@ const commitToMain = "mkdir -p test; echo >%s; git add .; git commit -qm more; g
 
 func TestCheckAcceptsResultsOfCandidate(t *testing.T) {
 	for _, script := range []string{
-		fmt.Sprintf(commitToMain, "test/results.yaml") + fmt.Sprintf(commitToMain, "CHANGELOG.md"),
+		fmt.Sprintf(commitToMain, "test/results.yaml"),
 		fmt.Sprintf(commitToMain, "fix.go") + "export SINCE=$(git rev-parse tested)\n",
 	} {
 		if out, err := run(t, reviewedRepository+script+"hack/release-check.sh"); err != nil {
