@@ -6,7 +6,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -37,10 +36,9 @@ func patchFinalizers(ctx context.Context, c client.Client, o client.Object, chan
 		return fmt.Errorf("copying %T %s", o, o.GetName())
 	}
 	change()
-	if err := c.Patch(ctx, o, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager)); err != nil {
+	if err := PatchWithLock(ctx, c, old, o); err != nil {
 		return fmt.Errorf("patching finalizers of %T %s: %w", o, o.GetName(), err)
 	}
-	skew.SetUnknown(o, skew.UnknownOf(old)) // The response has replaced the cache's record.
 	return nil
 }
 

@@ -30,6 +30,25 @@ const TenantByNamespace = "namespace"
 // NamespaceKind is the GroupVersionKind for metadata-only reads of Namespaces.
 var NamespaceKind = schema.GroupVersionKind{Version: "v1", Kind: "Namespace"}
 
+// Patch writes the difference between old and next, and stores the response in next. Unlike client.Patch, it
+// keeps the record that skew.UnknownOf reads.
+func Patch(ctx context.Context, c client.Client, old, next client.Object) error {
+	return patchObject(ctx, c, old, next, client.MergeFrom(old))
+}
+
+// PatchWithLock is like Patch, but fails with a conflict if old is stale.
+func PatchWithLock(ctx context.Context, c client.Client, old, next client.Object) error {
+	return patchObject(ctx, c, old, next, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}))
+}
+
+func patchObject(ctx context.Context, c client.Client, old, next client.Object, patch client.Patch) error {
+	if err := c.Patch(ctx, next, patch, client.FieldOwner(FieldManager)); err != nil {
+		return err
+	}
+	skew.SetUnknown(next, skew.UnknownOf(old))
+	return nil
+}
+
 // PatchStatus patches the status with the difference between old and next, and reports whether it
 // wrote anything. It first updates the fields of next that GitOps tools read. It ignores NotFound errors.
 func PatchStatus(ctx context.Context, c client.Client, old, next client.Object) (bool, error) {

@@ -237,7 +237,7 @@ func (k *Backend) recordReference(ctx context.Context, l *clusterv1.LoadBalancer
 	if ref != "" {
 		metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationImplementedBy, ref)
 	}
-	if err := k.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
+	if err := kube.PatchWithLock(ctx, k.Client, old, l); err != nil {
 		return fmt.Errorf("recording the provider object of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil

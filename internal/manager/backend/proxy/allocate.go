@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // allocate allocates addresses for the LoadBalancer. If all its ports fail validation, the
@@ -73,7 +72,7 @@ func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, a
 	}
 	old := l.DeepCopy()
 	l.Spec.Addresses = allocated
-	if err := b.Client.Patch(ctx, l, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
+	if err := kube.Patch(ctx, b.Client, old, l); err != nil {
 		return fmt.Errorf("setting spec.addresses of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil

@@ -180,8 +180,7 @@ func (r *Reconciler) prepare(ctx context.Context, l *clusterv1.LoadBalancer, in 
 	if l.Spec.ClassName == old.Spec.ClassName && len(l.Finalizers) == len(old.Finalizers) {
 		return nil
 	}
-	patch := client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{})
-	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); err != nil {
+	if err := kube.PatchWithLock(ctx, r.Client, old, l); err != nil {
 		return fmt.Errorf("setting the class and finalizer of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	r.fairQueue.MarkProcessed(ipam.Ref{Namespace: l.Namespace, Name: l.Name}, specVersion(l))
