@@ -59,3 +59,23 @@ func TestObjectsAreMarkedWhileAgentLacksTenantSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestWriterRewritesObjectOncePerVersion(t *testing.T) {
+	w := NewWriter(&Env{})
+	current := LoadBalancer("web", nil, clusterv1.LoadBalancerSpec{})
+	current.ResourceVersion = "1"
+	skew.SetUnknown(current, skew.Unknown{Required: "spec.future", InSpec: true})
+	if !w.needsRewrite(current) {
+		t.Error("an object with an unknown field is not rewritten")
+	}
+
+	w.rewritten.Store(idOf(current), current.ResourceVersion)
+	if w.needsRewrite(current) {
+		t.Error("a rewrite that changed nothing is repeated")
+	}
+
+	current.ResourceVersion = "2"
+	if !w.needsRewrite(current) {
+		t.Error("a later version of the object is not rewritten")
+	}
+}

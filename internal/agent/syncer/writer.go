@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -97,6 +98,8 @@ type Writer struct {
 	env     *Env
 	written Expectations[objectID, client.Object]
 	deleted Deletions[objectID]
+	// rewritten maps an objectID to the resourceVersion that resulted from its last rewrite; see needsRewrite.
+	rewritten sync.Map
 }
 
 // NewWriter returns a Writer for the tenant's hub namespace.
@@ -265,7 +268,7 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	switch last, wait, pending := w.written.Pending(id, c.Current); {
 	case pending && (c.Serial || Matches(last, c.Desired)):
 		return false, wait, nil
-	case !pending && isUpToDate(c):
+	case !pending && isUpToDate(c) && !w.needsRewrite(c.Current):
 		return false, 0, nil
 	}
 	if err := checkSize(id, c.Desired); err != nil {
@@ -296,6 +299,9 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	}
 	w.written.Expect(id, c.Desired, stored.GetResourceVersion())
 	w.deleted.Forget(id)
+	if exists(c.Current) && skew.NeedsRewrite(c.Current) {
+		w.rewritten.Store(id, stored.GetResourceVersion())
+	}
 	if c.AfterWrite != nil {
 		c.AfterWrite()
 	}
@@ -305,9 +311,16 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 	return true, CacheTimeout, nil
 }
 
-// isUpToDate reports whether c.Current needs no write.
+// needsRewrite is like skew.NeedsRewrite, but false if a rewrite has left current as it is. Server-side apply
+// does not remove the fields of another field manager, so repeating it would never end.
+func (w *Writer) needsRewrite(current client.Object) bool {
+	version, _ := w.rewritten.Load(idOf(current))
+	return skew.NeedsRewrite(current) && version != current.GetResourceVersion()
+}
+
+// isUpToDate reports whether c.Current has the desired content.
 func isUpToDate(c Change) bool {
-	if !Matches(c.Current, c.Desired) || skew.NeedsRewrite(c.Current) {
+	if !Matches(c.Current, c.Desired) {
 		return false
 	}
 	// A change to the retain-until annotation (the deadline for a delayed cleanup) causes a write
@@ -376,6 +389,7 @@ func (w *Writer) delete(ctx context.Context, origins []string, objects ...client
 		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.hub().Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))
 		if err == nil {
 			w.written.Forget(idOf(obj))
+			w.rewritten.Delete(idOf(obj))
 			w.deleted.Add(idOf(obj))
 		}
 		errs = append(errs, err)
