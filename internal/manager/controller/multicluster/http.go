@@ -291,6 +291,9 @@ func (m *member) addRules(to, from *v1alpha1.Route, rules []v1alpha1.RouteRule) 
 
 			// A member with weight 0 keeps its backends, so that their health is known when it gets traffic.
 			b := from.Spec.Backends[at]
+			if problem := m.checkGroups(labels.SelectorFromSet(b.Selector)); problem != nil {
+				return problem
+			}
 			b.Name = fmt.Sprintf("%s/%.150s-%.8s", m.Tenant, b.Name, digest(m.MemberReference, b.Name))
 			b.Selector = m.copyGroups(labels.SelectorFromSet(b.Selector), b.Port, true, nil)
 			if !slices.ContainsFunc(backends, func(o v1alpha1.RouteBackend) bool { return o.Name == b.Name }) {

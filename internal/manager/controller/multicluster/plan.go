@@ -191,6 +191,10 @@ func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBala
 	case len(l.Spec.IPFamilies) == 1 && slices.ContainsFunc(to.Spec.IPFamilies, func(f clusterv1.IPFamily) bool { return f != l.Spec.IPFamilies[0] }):
 		return m.mismatch("has only %s; make it dual-stack, or change spec.layer4.ipFamilies", l.Spec.IPFamilies[0])
 	}
+	if problem := m.checkGroups(selector); problem != nil {
+		return problem
+	}
+
 	var ports []clusterv1.Port
 	for i, want := range m.service.Spec.Layer4.Ports {
 		number := cmp.Or(want.ServicePort, want.Port)
@@ -215,6 +219,19 @@ func (m *member) addService(to *clusterv1.LoadBalancer, class *v1alpha1.LoadBala
 	return nil
 }
 
+// checkGroups returns a problem if a selected TargetGroup has a setting that its copy would lack.
+func (m *member) checkGroups(selector labels.Selector) *diagnostic.Problem {
+	for _, g := range m.from.groups {
+		if !selector.Matches(labels.Set(g.Labels)) {
+			continue
+		}
+		if problem := translate.LackedSetting(g); problem != nil {
+			return diagnostic.Problemf(problem.Reason, "TargetGroup %s/%s: %s", g.Namespace, g.Name, problem.Message)
+		}
+	}
+	return nil
+}
+
 // copyGroups adds copies of the member's selected TargetGroups to m.groups, and returns the selector for the
 // copies. They are needed because the generated LoadBalancer or Route selects only TargetGroups in its own
 // namespace. own is the health check of the member's LoadBalancer, or nil.
@@ -225,7 +242,7 @@ func (m *member) copyGroups(selector labels.Selector, port int32, tcp bool, own 
 	set := digest(m.service.Name, m.MemberReference, selector, port, tcp)
 	for _, g := range m.from.groups {
 		name := "multicluster-" + digest(set, g.Name)
-		if !selector.Matches(labels.Set(g.Labels)) || named(m.groups, name) != nil || translate.LackedSetting(g) != nil {
+		if !selector.Matches(labels.Set(g.Labels)) || named(m.groups, name) != nil {
 			continue
 		}
 		// A Node's own check passes even if the Service has no Pods, so it is only the last resort.

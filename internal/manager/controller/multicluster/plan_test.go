@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"sigs.k8s.io/yaml"
 )
 
@@ -52,6 +53,7 @@ func newInputs(t *testing.T, kind v1alpha1.MemberKind) inputs {
 func TestPlanExcludesMembersThatMustGetNoTraffic(t *testing.T) {
 	const service, ingress = v1alpha1.MemberService, v1alpha1.MemberIngress
 	private := []string{"192.0.2.0/24"}
+	addUnknownSetting := func(b *namespace) { skew.SetUnknown(b.groups[0], skew.Unknown{Required: "spec.future"}) }
 	otherRoute := func(rule string) func(*namespace) {
 		return func(b *namespace) {
 			b.routes = append(b.routes, parse[v1alpha1.Route](t, `{spec: {className: edge, loadBalancer: web, virtualHosts: [{hostnames: [own.example], rules: [%s]}]}}`, rule))
@@ -67,6 +69,8 @@ func TestPlanExcludesMembersThatMustGetNoTraffic(t *testing.T) {
 		{"missing object", service, func(b *namespace) { b.balancers = nil }, v1alpha1.ReasonMemberNotFound},
 		{"suspended Tenant", ingress, func(b *namespace) { b.tenant.Spec.Suspend = true }, clusterv1.ReasonSuspended},
 		{"revoked class", service, func(b *namespace) { b.tenant.Spec.Classes = []string{"other"} }, clusterv1.ReasonClassNotAllowed},
+		{"Service's targets have an unknown setting", service, addUnknownSetting, clusterv1.ReasonNotSupported},
+		{"Ingress's targets have an unknown setting", ingress, addUnknownSetting, clusterv1.ReasonNotSupported},
 		{"internal class", service, func(b *namespace) { b.balancers[0].Spec.ClassName = "internal" }, v1alpha1.ReasonMemberMismatch},
 		{"missing port", service, func(b *namespace) { b.balancers[0].Spec.Ports = nil }, v1alpha1.ReasonMemberMismatch},
 		{"PROXY protocol", service, func(b *namespace) { b.balancers[0].Spec.ProxyProtocol = "V2" }, v1alpha1.ReasonMemberMismatch},
