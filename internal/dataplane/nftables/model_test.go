@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 )
@@ -67,5 +68,32 @@ func TestModelOmitsFrontendThatKernelRejected(t *testing.T) {
 	}
 	if got := m.problems(nil); len(got) != 1 || got[0].Reason != reasonPending {
 		t.Errorf("got the problems %v, want one with reason %s", got, reasonPending)
+	}
+}
+
+// The comment of a slot table omits the interval of the health check, so two keys can have the same comment.
+func TestModelServesPoolThatReturnsToEarlierCheckInterval(t *testing.T) {
+	m := newEmptyModel()
+	m.load(&kernelState{})
+	var previous *lb.Config
+	apply := func(next *lb.Config) {
+		changes := lb.Diff(previous, next)
+		m.plan(&changes)
+		m.markCommitted()
+		previous = next
+	}
+	withInterval := func(interval time.Duration) *lb.Config {
+		config := webConfig()
+		config.Tenants["acme"].Pools["web"].Check = lb.Check{Kind: lb.CheckTCP, Port: 8080, Interval: interval}
+		return config
+	}
+
+	apply(withInterval(time.Second))
+	apply(withInterval(time.Minute))
+	apply(&lb.Config{})
+	apply(withInterval(time.Second))
+
+	if got := len(m.pools[poolKey{"acme", "web"}].slotTable.have); got != slots {
+		t.Errorf("got %d slots, want %d", got, slots)
 	}
 }

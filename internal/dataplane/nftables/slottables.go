@@ -134,9 +134,12 @@ func (all *slotTableSet) ensure(key slotTableKey) *slotTable {
 	if s := all.byKey[key]; s != nil {
 		return s
 	}
+
+	// Keys that differ only in the details of their health checks have the same comment. They must not
+	// share a table, so only an unused one is adopted.
 	comment := key.comment()
 	s := all.byComment[comment]
-	if s == nil {
+	if s == nil || len(s.pools) > 0 {
 		m := all.marks.allocate(key.bits())
 		if m == 0 {
 			return nil
