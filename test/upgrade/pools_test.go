@@ -101,12 +101,7 @@ func (s *fixture) withPools(ctx context.Context, do func(context.Context) error)
 		return err
 	}
 	g.Stop()
-
-	// The baseline's manager neither updates nor removes status.inUse, by which the new policy protects a class.
-	if err := s.change(ctx, manager, s.newBinary); err != nil {
-		return err
-	}
-	return errors.Join(s.deletePools(ctx), s.change(ctx, manager, s.oldBinary))
+	return s.deletePools(ctx)
 }
 
 func classOf(p portPool) string {
