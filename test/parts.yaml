@@ -40,6 +40,10 @@ e2e:
   about: The HTTP data planes, and the recorded answers of ingress-nginx
   needs: [envoy, nginx, nft, ip, openssl]
   packages: [internal/dataplane/layer7/layer7test, test/recorded]
+- name: baseline
+  about: The previous release's proxies accept what the agent writes for unchanged objects
+  packages: [test/recorded]
+  tests: Baseline
 - name: announce
   about: ARP, NDP, BGP and failover
   needs: [build, kube, nft, ip, bird, envoy]

@@ -132,19 +132,25 @@ func migrateCheck(objects []client.Object) migrate.Report {
 }
 
 // runAgent moves the Ingresses among objects to the class in report, and returns what the agent writes to the hub.
-func runAgent(t *testing.T, scheme *runtime.Scheme, report migrate.Report, objects []client.Object) (written []runtime.Object) {
+func runAgent(t *testing.T, scheme *runtime.Scheme, report migrate.Report, objects []client.Object) []runtime.Object {
+	var manifests []client.Object
+	for _, manifest := range report.Manifests {
+		manifests = append(manifests, manifest.(client.Object))
+	}
+	return syncIngresses(t, scheme, report.Classes[0].Name, append(manifests, objects...))
+}
+
+// syncIngresses is like runAgent for an IngressClass that is among objects.
+func syncIngresses(t *testing.T, scheme *runtime.Scheme, class string, objects []client.Object) (written []runtime.Object) {
 	synctest.Test(t, func(t *testing.T) {
 		tenant, hub := syncertest.NewTenant(scheme), syncertest.NewHub(scheme)
 		check(t, tenant.AddIndex(&discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(slice client.Object) []string {
 			return []string{slice.GetNamespace() + "/" + slice.GetLabels()[discoveryv1.LabelServiceName]}
 		}))
 
-		for _, manifest := range report.Manifests {
-			check(t, tenant.Create(t.Context(), manifest.(client.Object)))
-		}
 		for _, object := range objects {
 			if ing, ok := object.(*networkingv1.Ingress); ok {
-				ing.Spec.IngressClassName = &report.Classes[0].Name
+				ing.Spec.IngressClassName = &class
 				time.Sleep(time.Second) // fake clock
 			}
 			check(t, tenant.Create(t.Context(), object))
