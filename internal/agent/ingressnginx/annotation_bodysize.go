@@ -50,15 +50,3 @@ func (s *settings) switchBuffering(d directive) {
 		s.rule.BufferBody = false
 	}
 }
-
-// streamUnlimitedBodies turns buffering off in the rules without a body limit. It must run last, because a
-// snippet can change the limit of a single path.
-func streamUnlimitedBodies(hosts []v1alpha1.VirtualHost) {
-	for _, host := range hosts {
-		for i, rule := range host.Rules {
-			if rule.MaxBodyBytes == 0 {
-				host.Rules[i].BufferBody = false
-			}
-		}
-	}
-}

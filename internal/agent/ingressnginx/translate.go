@@ -99,7 +99,6 @@ func translateIngress(in Input) *translation {
 		t.addHost(in, plan)
 	}
 
-	streamUnlimitedBodies(t.hosts)
 	t.dropExcessHosts()
 	switch {
 	case in.Canary != nil || len(plans) == 0:

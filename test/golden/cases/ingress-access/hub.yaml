@@ -44,6 +44,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         rank: 7
         tieBreaker: /office
@@ -73,7 +74,8 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
+    - bufferBody: true
+      path:
         rank: 8
         tieBreaker: /invalid
         type: RegularExpression
@@ -106,6 +108,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -129,7 +132,8 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
+    - bufferBody: true
+      path:
         rank: 8
         tieBreaker: /rewrite
         type: RegularExpression
@@ -154,7 +158,8 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - path:
+    - bufferBody: true
+      path:
         rank: 4
         tieBreaker: /two
         type: RegularExpression
@@ -181,7 +186,8 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - deniedSourceRanges:
+    - bufferBody: true
+      deniedSourceRanges:
       - 10.0.0.0/8
       path:
         rank: 4

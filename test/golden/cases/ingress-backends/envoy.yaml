@@ -1716,6 +1716,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
 - domains:
   - pods.example.com
   name: host
@@ -1738,6 +1742,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1747,6 +1755,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
 - domains:
   - '*'
   name: host
@@ -1956,6 +1968,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
 - domains:
   - passthrough.example.com
   name: host
@@ -1971,6 +1987,9 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1982,12 +2001,20 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       prefix: /
     name: prod/passthrough-jrbkdazrms
     route:
       cluster: http/prod/Route/passthrough-jrbkdazrms/web:80
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -2009,6 +2036,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -2018,6 +2049,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
+    typed_per_filter_config:
+      buffer-body:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod

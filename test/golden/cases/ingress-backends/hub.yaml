@@ -45,6 +45,7 @@ spec:
     owner: shop
     rules:
     - backend: h2c:8082
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -109,6 +110,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -149,10 +151,12 @@ spec:
       weight: 1
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -206,6 +210,7 @@ spec:
     owner: shop
     rules:
     - backend: pods:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

@@ -50,6 +50,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -60,6 +61,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-canary
@@ -71,6 +73,7 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -82,6 +85,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       canary: true
       headers:
       - name: cookie
@@ -94,6 +98,7 @@ spec:
       - 10.0.0.0/8
       toMain: true
     - backend: api:80
+      bufferBody: true
       canary: true
       path:
         type: Prefix
@@ -129,6 +134,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -167,6 +173,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       canary: true
       headers:
       - name: x-version
@@ -196,7 +203,8 @@ spec:
     - shop.example.com
     owner: shop
     rules:
-    - canary: true
+    - bufferBody: true
+      canary: true
       path:
         type: Prefix
         value: /admin
@@ -231,24 +239,28 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /cart
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /search
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /admin

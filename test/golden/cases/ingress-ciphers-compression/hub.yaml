@@ -45,6 +45,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       compression:
         encodings:
         - gzip
@@ -84,6 +85,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       compression:
         encodings:
         - br

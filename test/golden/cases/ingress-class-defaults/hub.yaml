@@ -53,6 +53,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Exact
         value: /.well-known/acme-challenge/token
@@ -105,6 +106,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -122,6 +124,7 @@ spec:
       sourceRanges:
       - 10.0.0.0/8
     - backend: web:80
+      bufferBody: true
       path:
         type: Exact
         value: /healthz

@@ -62,6 +62,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       clientAuth: true
       path:
         type: Prefix
@@ -96,6 +97,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -121,7 +123,8 @@ spec:
     - closed.example.com
     owner: shop
     rules:
-    - clientAuth: true
+    - bufferBody: true
+      clientAuth: true
       path:
         type: Prefix
         value: /api
@@ -155,6 +158,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -188,6 +192,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /.well-known/acme-challenge/token

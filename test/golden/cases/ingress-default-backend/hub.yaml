@@ -45,11 +45,13 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       redirectToHTTPS: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
   - owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1
@@ -84,10 +86,12 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
 ---
 apiVersion: fairlead.dev/v1alpha1

@@ -50,6 +50,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -60,6 +61,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /status
@@ -67,6 +69,7 @@ spec:
   - owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /status
@@ -105,10 +108,12 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /listed
@@ -116,6 +121,7 @@ spec:
   - owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /listed
@@ -147,6 +153,7 @@ spec:
     owner: blog
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -157,6 +164,7 @@ spec:
     owner: blog
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -194,6 +202,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -203,6 +212,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -213,6 +223,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

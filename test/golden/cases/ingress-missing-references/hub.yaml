@@ -44,22 +44,28 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /missing
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /port
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /udp
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /external
-    - path:
+    - bufferBody: true
+      path:
         type: Prefix
         value: /bucket
     strictTransportSecurity: max-age=31536000; includeSubDomains
@@ -90,6 +96,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -100,6 +107,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

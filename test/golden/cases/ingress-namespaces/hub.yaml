@@ -44,6 +44,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
@@ -75,6 +76,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /docs
@@ -104,6 +106,7 @@ spec:
   - owner: rival
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -135,6 +138,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -166,6 +170,7 @@ spec:
     owner: rival
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

@@ -44,10 +44,12 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api/v2
@@ -91,20 +93,24 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
         redirectToSlash: true
         type: Exact
         value: /cart/
     - backend: api:http
+      bufferBody: true
       path:
         redirectToSlash: true
         type: Prefix
         value: /api/
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /static

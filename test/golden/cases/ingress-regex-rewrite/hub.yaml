@@ -50,22 +50,26 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
     - backend: api:80
+      bufferBody: true
       path:
         rank: 12
         tieBreaker: /v[12]/items
         type: RegularExpression
         value: (?i)(?:/v[12]/items).*
     - backend: web:80
+      bufferBody: true
       path:
         rank: 13
         tieBreaker: /v1/items/new
         type: RegularExpression
         value: (?i)(?:/v1/items/new).*
     - backend: web:80
+      bufferBody: true
       path:
         rank: 4
         tieBreaker: /a.b
@@ -105,6 +109,7 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         rank: 13
         tieBreaker: /api(/|$)(.*)
@@ -112,6 +117,7 @@ spec:
         value: (?i)(?:/api(/|$)(.*)).*
       rewritePath: /$2
     - backend: web:80
+      bufferBody: true
       path:
         rank: 6
         tieBreaker: /plain
@@ -146,6 +152,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

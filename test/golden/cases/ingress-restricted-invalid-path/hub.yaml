@@ -50,6 +50,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         rank: 6
         tieBreaker: /admin
@@ -106,6 +107,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -115,6 +117,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /
@@ -124,6 +127,7 @@ spec:
     owner: shop
     rules:
     - backend: web:80
+      bufferBody: true
       path:
         type: Prefix
         value: /

@@ -29,8 +29,10 @@ spec:
     owner: shop
     rules:
     - backend: api:80
+      bufferBody: true
       path:
         type: Prefix
         value: /api
     - backend: web:80
+      bufferBody: true
     strictTransportSecurity: max-age=31536000; includeSubDomains
