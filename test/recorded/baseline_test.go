@@ -35,8 +35,8 @@ import (
 
 const problemsProgram = "test/upgrade/problems"
 
-// TestBaselineAcceptsUnchangedObjects passes what this agent writes to the proxy code of the baseline commit. That
-// must find no problem that the current code does not find too, or an upgrade would affect objects that nobody edited.
+// TestBaselineAcceptsUnchangedObjects passes what this agent writes to the proxy code of the baseline commit.
+// It fails if only the baseline reports a problem, because an upgrade would then disrupt an unchanged object.
 func TestBaselineAcceptsUnchangedObjects(t *testing.T) {
 	scheme, err := kubeclient.Scheme()
 	check(t, err)
