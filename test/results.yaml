@@ -1,3 +1,8 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
+envoy-upgrade: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:52:35Z","seconds":342}
+neighbors: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:24:46Z","seconds":268}
 next-version: {"commit":"fafc5fcc8c4af6f3b2c74102cb61c1800bc35a91","result":"passed","date":"2027-01-04T14:12:05Z","seconds":160}
+rollback: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:46:50Z","seconds":313}
+services: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:06:54Z","seconds":713}
+slow-api: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:20:06Z","seconds":786}
 upgrade: {"commit":"1cb38f59ff7ef19b9c33414e12e5e4622494c9e0","result":"passed","date":"2027-01-04T14:26:37Z","seconds":358,"lastFailure":"2027-01-04T13:01:19Z"}
