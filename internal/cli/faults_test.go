@@ -71,6 +71,16 @@ func TestFirstProxyToReportTargetsIsNotBlamed(t *testing.T) {
 	}
 }
 
+func TestProxyIsNotBlamedBeforeManagerSeesItsReport(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	failTraffic(o, "edge-2", clusterv1.ReasonTargetsUnreachable)
+	o.LoadBalancers = clitest.BaseObjects(t).LoadBalancers
+
+	if report := check.Diagnose(&check.Facts{Objects: o}); !report.OK {
+		t.Errorf("got checks %+v, want no failure", report.Checks)
+	}
+}
+
 func TestEveryCommandReportsProxyFaultOnce(t *testing.T) {
 	for cause, inject := range map[string]func(*inspect.Objects){
 		"spec.fenced": func(o *inspect.Objects) { o.Proxy("edge-2").Spec.Fenced = &v1alpha1.Fence{By: "admin"} },

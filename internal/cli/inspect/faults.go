@@ -147,11 +147,15 @@ func (h *ProxyHealth) addFailures(o *Objects, failures []proxystate.Failure) {
 }
 
 // awaitsOtherProxies reports whether l has failed so recently that some proxies may not have noticed yet.
-// Each one tests the targets about every ten seconds.
+// Each one tests the targets about every ten seconds. The first report of any proxy makes l degraded, so a
+// failure that the status of l does not show yet is the most recent of all.
 func awaitsOtherProxies(l *clusterv1.LoadBalancer, now time.Time) bool {
 	const reportSpread = 15 * time.Second
 	degraded := CurrentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, 0)
-	return degraded != nil && degraded.Status == metav1.ConditionTrue && now.Sub(degraded.LastTransitionTime.Time) < reportSpread
+	if degraded == nil || degraded.Status != metav1.ConditionTrue {
+		return true
+	}
+	return now.Sub(degraded.LastTransitionTime.Time) < reportSpread
 }
 
 // addCutOff records the TargetGroups in which this proxy has no healthy target although a peer has one, which
