@@ -38,20 +38,16 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 		decision.followPorts(l.Spec.Ports)
 	}
 	p.endpointMismatch = decision.endpointMismatch
-	check, err := p.healthCheck(ctx, l, controlPlane)
-	if err != nil {
-		return Desired{}, nil, err
-	}
 	w := Desired{
 		Name: p.object.GetNamespace() + "/" + p.object.GetName(), Endpoint: decision.endpoint, Ports: effectivePorts(l, controlPlane, decision.endpoint),
-		HealthCheck: check, SourceRanges: l.Spec.SourceRanges, ProxyProtocol: l.Spec.ProxyProtocol,
+		HealthCheck: p.healthCheck(l, controlPlane), SourceRanges: l.Spec.SourceRanges, ProxyProtocol: l.Spec.ProxyProtocol,
 		ClientAffinity: l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP,
 		Address:        spec.Address,
 	}
 	if !isSet(w.Endpoint) {
 		w.Endpoint = clusterv1.Endpoint{}
 	}
-	if problem := cmp.Or(p.blocked, p.Supports.validate(w, l)); problem != nil && spec.ID == "" {
+	if problem := cmp.Or(p.blocked, p.lackedSetting(l), p.Supports.validate(w, l)); problem != nil && spec.ID == "" {
 		return Desired{}, problem, nil
 	} else if problem != nil && unknown == nil {
 		p.rejected = problem

@@ -51,9 +51,10 @@ func TestHealthCheck(t *testing.T) {
 		"workload with class default":    {class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &reconciler{live: live, Options: Options{Supports: tc.can}}
+			p := &scope{reconciler: &reconciler{live: live, Options: Options{Supports: tc.can}}}
 			l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod", ClassName: tc.class, HealthCheck: tc.own}}
-			got, err := r.healthCheck(t.Context(), l, tc.controlPlane)
+			err := p.loadClass(t.Context(), l)
+			got := p.healthCheck(l, tc.controlPlane)
 			if err != nil || !equality.Semantic.DeepEqual(got, tc.want) {
 				t.Errorf("healthCheck() = %+v, %v, want %+v", got, err, tc.want)
 			}

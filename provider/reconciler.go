@@ -134,6 +134,9 @@ type scope struct {
 	rec    *record
 	// tenant owns the object's namespace, or is nil.
 	tenant *v1alpha1.Tenant
+	// class is the LoadBalancer's class. It is nil if there is none, or if classForbidden is true.
+	class          *v1alpha1.LoadBalancerClass
+	classForbidden bool
 	// blocked explains why the Tenant's load balancer must have no targets.
 	blocked *diagnostic.Problem
 	// sourceRanges is the LoadBalancer's spec.sourceRanges.
@@ -254,6 +257,11 @@ func (p *scope) run(ctx context.Context) (requeueMode, error) {
 		return p.fail(contract.ReasonNoLoadBalancer, "No LoadBalancer in this namespace refers to this object. Reference it in a LoadBalancer's spec.infrastructureRef."), nil
 	case len(all) > 1:
 		return p.fail(contract.ReasonMultipleLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object. Use a separate object for each.", all[0].Name, all[1].Name)), nil
+	}
+	if p.tenant == nil {
+		if err := p.loadClass(ctx, l); err != nil {
+			return requeueNever, err
+		}
 	}
 	p.describeTargets(l)
 	desired, problem, err := p.prepare(ctx, l, cluster)
@@ -388,7 +396,7 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 	ref.ID = state.ID
 	pl := plan(planInput{
 		targets: selected.targets, complete: len(selected.groups) > 0, registered: state.Targets, previousStatus: status.Targets, stopped: p.rec.stopped,
-		forbidden: func(address string) bool { return !p.mayServe(address) },
+		forbidden: func(address string) bool { return !p.mayServe(address) || selected.refused[address] },
 		now:       time.Now(), settle: p.Settle, drainTimeout: selected.drainTimeout,
 	})
 	p.groups, p.planned = selected.groups, &pl

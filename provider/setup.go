@@ -78,10 +78,13 @@ func AddToScheme(s *runtime.Scheme) error {
 const indexID = "provider.fairlead.dev/id"
 
 // Setup adds a provider's controller to mgr, whose scheme must include o.Kind and the kinds from
-// AddToScheme. Several providers may share a manager.
+// AddToScheme, and whose cache must be from NewCache. Several providers may share a manager.
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if o.Kind == nil || o.Provider == nil {
 		return errors.New("provider.Options: Kind and Provider must be set")
+	}
+	if _, isRecording := mgr.GetCache().(recordingCache); !isRecording {
+		return errors.New("the manager's option NewCache must be provider.NewCache")
 	}
 	gvk, err := apiutil.GVKForObject(o.Kind, mgr.GetScheme())
 	if err != nil {

@@ -11,13 +11,12 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -28,6 +27,8 @@ type selection struct {
 	groups []contract.ObservedTargetGroup
 	// drainTimeout is the default for targets that do not set their own.
 	drainTimeout time.Duration
+	// refused has the addresses in the TargetGroups that use a setting of a newer version.
+	refused map[string]bool
 }
 
 // selectTargets returns the targets that the external load balancer should have, from the TargetGroups that l
@@ -42,11 +43,7 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 	if err := p.client.List(ctx, all, client.InNamespace(p.object.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
 		return selection{}, fmt.Errorf("listing TargetGroups: %w", err)
 	}
-	drainTimeout, err := p.drainTimeout(ctx, l)
-	if err != nil {
-		return selection{}, err
-	}
-	out := selection{drainTimeout: drainTimeout}
+	out := selection{drainTimeout: translate.DrainTimeout(l, p.class), refused: map[string]bool{}}
 	groups := slices.Collect(tenancy.Items(all.Items)) // Unselected TargetGroups also count toward the Tenant's quota.
 	admission := translate.Admit(groups, p.tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
@@ -62,6 +59,9 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 			t.drainTimeout = out.drainTimeout
 			if d := g.Spec.Targets[j].DrainTimeout; d != nil {
 				t.drainTimeout = d.Duration
+			}
+			if skew.UnknownOf(g).Required != "" {
+				out.refused[addressOf(&g.Spec.Targets[j], l.Spec.IPFamilies)] = true
 			}
 			t.overQuota = admission.Excludes(g, j)
 			if t.overQuota {
@@ -89,6 +89,9 @@ func (p *scope) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 		t.missing = &diagnostic.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
 	case p.blocked != nil:
 		t.missing = p.blocked
+	case skew.UnknownOf(g).Required != "":
+		t.missing = diagnostic.Problemf(contract.ReasonNotSupported, "TargetGroup %s: the provider's version lacks %s. %s",
+			g.Name, skew.UnknownOf(g).Required, upgradeAdvice)
 	case !p.mayServe(t.Address):
 		t.missing = diagnostic.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", t.Address)
 	case err != nil && !p.Supports.Names:
@@ -115,50 +118,21 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// drainTimeout returns the drain timeout from l or its LoadBalancerClass. Zero means no limit. If
-// the class is missing or the controller may not read it, the class is ignored, so that targets can
-// still be updated.
-func (r *reconciler) drainTimeout(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
-	if l.Spec.DrainTimeout != nil {
-		return translate.DrainTimeout(l, nil), nil
-	}
-	d, _, err := r.classDefaults(ctx, l)
-	return translate.DrainTimeout(l, &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &d}}), err
-}
-
-// classDefaults returns the defaults of l's class, or zero values if there is no class. The boolean
-// is false if the class cannot be read.
-func (r *reconciler) classDefaults(ctx context.Context, l *clusterv1.LoadBalancer) (v1alpha1.ClassDefaults, bool, error) {
-	c := &v1alpha1.LoadBalancerClass{}
-	if l.Spec.ClassName == "" {
-		return v1alpha1.ClassDefaults{}, true, nil
-	}
-	err := r.live.Get(ctx, types.NamespacedName{Name: l.Spec.ClassName}, c)
-	switch {
-	case apierrors.IsForbidden(err):
-		return v1alpha1.ClassDefaults{}, false, nil
-	case err != nil && !apierrors.IsNotFound(err):
-		return v1alpha1.ClassDefaults{}, false, fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
-	case c.Spec.Defaults == nil:
-		return v1alpha1.ClassDefaults{}, true, nil
-	}
-	return *c.Spec.Defaults, true, nil
-}
-
 // healthCheck returns the health check for l's targets. If l specifies none, it returns the default
 // check, but only if the provider supports custom health checks and the controller may read the
 // LoadBalancerClass.
-func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer, controlPlane bool) (*clusterv1.HealthCheck, error) {
-	if l.Spec.HealthCheck != nil || !r.Supports.HealthCheck {
-		return l.Spec.HealthCheck, nil
+func (p *scope) healthCheck(l *clusterv1.LoadBalancer, controlPlane bool) *clusterv1.HealthCheck {
+	if l.Spec.HealthCheck != nil || !p.Supports.HealthCheck || p.classForbidden {
+		return l.Spec.HealthCheck
 	}
-	class, known, err := r.classDefaults(ctx, l)
-	if err != nil || !known {
-		return nil, err
+
+	var classDefault *clusterv1.HealthCheck
+	if p.class != nil && p.class.Spec.Defaults != nil {
+		classDefault = p.class.Spec.Defaults.HealthCheck
 	}
 	if controlPlane {
 		l = l.DeepCopy()
 		l.Spec.Role = clusterv1.RoleControlPlane
 	}
-	return translate.ProviderHealthCheck(l, class.HealthCheck), nil
+	return translate.ProviderHealthCheck(l, classDefault)
 }

@@ -12,14 +12,13 @@ import (
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/provider/contract"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // restrictToTenant returns candidates unchanged unless the object is in a Tenant's namespace. A
 // tenant can write any LoadBalancer there, so only the object's owner counts, without the fields
-// that are reserved for operators. If the Tenant may not use it, restrictToTenant sets p.blocked.
+// that are reserved for operators. It also loads the owner's class. If the Tenant may not use the
+// object, restrictToTenant sets p.blocked.
 func (p *scope) restrictToTenant(ctx context.Context, candidates []*clusterv1.LoadBalancer) ([]*clusterv1.LoadBalancer, error) {
 	tenants := &v1alpha1.TenantList{}
 	if err := p.client.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
@@ -34,15 +33,11 @@ func (p *scope) restrictToTenant(ctx context.Context, candidates []*clusterv1.Lo
 		p.blocked = diagnostic.Problemf(contract.ReasonNoLoadBalancer, "This object is in a Tenant's namespace, but no LoadBalancer owns it. Delete it, and give the Tenant a class with spec.infrastructureTemplate.")
 		return []*clusterv1.LoadBalancer{{}}, nil
 	}
-	l, class := candidates[i], &v1alpha1.LoadBalancerClass{}
-	if l.Spec.ClassName == "" {
-		class = nil
-	} else if err := p.live.Get(ctx, types.NamespacedName{Name: l.Spec.ClassName}, class); apierrors.IsNotFound(err) {
-		class = nil
-	} else if err != nil {
-		return nil, fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
+	l := candidates[i]
+	if err := p.loadClass(ctx, l); err != nil {
+		return nil, err
 	}
-	if r, rejected := translate.Rejection(translate.Validate(l, class, p.tenant)); rejected {
+	if r, rejected := translate.Rejection(translate.Validate(l, p.class, p.tenant)); rejected {
 		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s was rejected: %s: %s.", l.Name, r.Field, r.Message)
 	} else if translate.CreatedForOtherClass(p.object, l) { // The tenant can pause the manager, which would replace the object.
 		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s now has the class %s, but this object was created for another class. Delete this object.", l.Name, l.Spec.ClassName)

@@ -121,7 +121,7 @@ func runController(ctx context.Context, metrics string, o provider.Options) erro
 		return err
 	}
 	ctrl.SetLogger(logr.FromSlogHandler(slog.NewTextHandler(os.Stderr, nil)))
-	mgr, err := ctrl.NewManager(cfg, ctrl.Options{Scheme: scheme, Metrics: server.Options{BindAddress: metrics}})
+	mgr, err := ctrl.NewManager(cfg, ctrl.Options{Scheme: scheme, NewCache: provider.NewCache, Metrics: server.Options{BindAddress: metrics}})
 	if err != nil {
 		return fmt.Errorf("creating the controller manager: %w", err)
 	}

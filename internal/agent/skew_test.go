@@ -22,11 +22,9 @@ import (
 // It restarts the agent as a rollback would, because a watch keeps pruning with the old CRD for a few seconds.
 func (w *testEnv) createWithNewerCRD(crd, manifest string) *unstructured.Unstructured {
 	w.Helper()
-	const addField = `[{"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/future", "value": {"type": "boolean"}}]`
-	definition := kubetest.Parse(w, "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: "+crd+"}}")
 	w.stop()
 	defer w.start()
-	w.must(w.tenant.api.Patch(w.Context(), definition, client.RawPatch(types.JSONPatchType, []byte(addField))))
+	kubetest.AddFutureField(w, w.tenant.api, crd)
 
 	o := kubetest.Parse(w, manifest)
 	w.eventually("the API server to accept the field", func(ctx context.Context) error {

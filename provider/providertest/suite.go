@@ -189,7 +189,8 @@ func (g *environment) start(t *testing.T) {
 	}
 	several := true
 	mgr, err := ctrl.NewManager(withoutRateLimit(g.ControllerConfig), ctrl.Options{
-		Scheme: scheme, Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: &several},
+		Scheme: scheme, NewCache: provider.NewCache,
+		Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: &several},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -66,6 +66,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	o.Metrics.BindAddress = cmp.Or(o.Metrics.BindAddress, "0") // controller-runtime would default to :8080.
+	o.NewCache = provider.NewCache
 	mgr, err := ctrl.NewManager(cfg, o)
 	if err != nil {
 		return fmt.Errorf("creating the controller manager: %w", err)

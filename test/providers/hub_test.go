@@ -45,6 +45,7 @@ func TestProviders(t *testing.T) {
 	t.Run("provider object from a template survives restarts", func(t *testing.T) { testTemplateLifecycle(t, h, cloud, controller) })
 	t.Run("existing provider object is owned while referenced", func(t *testing.T) { testReferenceLifecycle(t, h) })
 	t.Run("Machine keeps its hook until the provider removes it", func(t *testing.T) { testMachineHooks(t, h, cloud, controller) })
+	t.Run("settings of a newer version are refused", func(t *testing.T) { testNewerSettings(t, h, cloud, controller) })
 	t.Run("examples", func(t *testing.T) { testExamples(t, h, cloud) })
 	service := h.startFKSProvider(t)
 	for _, s := range []struct {

@@ -52,7 +52,8 @@ rules: [{apiGroups: [%[2]s], resources: [%[1]s], verbs: [get, list, watch, creat
 	cfg := h.RESTConfig()
 	cfg.QPS, cfg.Burst = -1, -1
 	mgr, err := ctrl.NewManager(cfg, ctrl.Options{
-		Scheme: scheme, Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: new(true)}, // Allows -count > 1.
+		Scheme: scheme, NewCache: provider.NewCache,
+		Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: new(true)}, // Allows -count > 1.
 	})
 	kubetest.Must(t, errors.Join(err, provider.AddToScheme(scheme)))
 	o := foo.Options(nil)

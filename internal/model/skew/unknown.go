@@ -17,8 +17,9 @@ const AnnotationUnknown = "fairlead.dev/unknown-fields"
 
 // These are values of Unknown.Reader.
 const (
-	Agent   = "the agent"
-	Manager = "the manager"
+	Agent    = "the agent"
+	Manager  = "the manager"
+	Provider = "the provider"
 )
 
 // Unknown describes the fields that were dropped when an object was decoded. The zero value means none.

@@ -168,3 +168,12 @@ func NodeTargets(namespace string, address netip.Addr) *v1alpha1.TargetGroup {
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "node-1", UID: "uid-1", Addresses: []string{address.String()}}}},
 	}
 }
+
+// AddFutureField adds the boolean spec.future to a CRD, as a newer version of Fairlead could. The API server accepts
+// the field a moment later, and open watches keep pruning it for a few seconds.
+func AddFutureField(t testing.TB, api client.Client, crd string) {
+	t.Helper()
+	const addField = `[{"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/future", "value": {"type": "boolean"}}]`
+	definition := Parse(t, "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: "+crd+"}}")
+	Must(t, api.Patch(t.Context(), definition, client.RawPatch(types.JSONPatchType, []byte(addField))))
+}

@@ -74,6 +74,7 @@ func runController(ctx context.Context, o ctrl.Options, options provider.Options
 	}
 
 	o.Metrics.BindAddress = cmp.Or(o.Metrics.BindAddress, "0") // controller-runtime would default to :8080.
+	o.NewCache = provider.NewCache
 	mgr, err := ctrl.NewManager(cfg, o)
 	if err != nil {
 		return fmt.Errorf("creating the controller manager: %w", err)
