@@ -12,7 +12,7 @@ $(error The demo and the tests need Linux. Open this folder in its development c
 endif
 endif
 
-.PHONY: demo test help test-integration test-e2e test-long soak long-parts check-results check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
+.PHONY: demo test help test-integration test-e2e test-long soak long-parts check-results check ci conformance conformance-services bench cluster-images clusters build generate golden site site-serve dist gateway-api image aws-provider aws-image haproxy-image charts plugin plugins components bootstrap release vulncheck
 
 ##@ Start here
 
@@ -139,6 +139,10 @@ image:
 	chmod 755 bin/rootfs/fairlead
 	tar -C bin/rootfs -cf - fairlead | bin/image -o bin/fairlead.tar -tag $(IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead -user 65532:65532 -push=$(or $(PUSH),false)
+
+# Build bin/fairlead-aws for tests.
+aws-provider:
+	$(BIG) go build -C providers/aws -ldflags=-s -o ../../bin/fairlead-aws .
 
 AWS_IMAGE ?= fairlead-aws:latest
 # Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_IMAGE=<name>, ARCH and PUSH.

@@ -346,7 +346,7 @@ long:
 - name: capi
   about: Cluster API's controllers, clusterctl, and a kubeadm cluster from start to end
   estimatedMinutes: 25
-  needs: [cluster-images, kube, capi, clusterctl, conntrack, haproxy, openssl]
+  needs: [cluster-images, kube, capi, clusterctl, components, conntrack, haproxy, openssl]
   packages: [test/capi]
   covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
     internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
@@ -354,14 +354,14 @@ long:
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
   estimatedMinutes: 20
-  needs: [cluster-images, kube, capi, capv, capa, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
+  needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
   packages: [test/capi]
   tests: ClusterOnVSphere
   covers: [internal/model/capi, internal/kube/capi, internal/manager/controller/capi, internal/manager/controller/dns,
     examples/cluster-api/recipes, hack/thirdparty/capv]
 - name: capa
   about: Clusters from Cluster API Provider AWS, with an AWS emulator
-  needs: [cluster-images, kube, capi, capa, moto, conntrack]
+  needs: [cluster-images, kube, capi, capa, aws-provider, moto, conntrack]
   packages: [test/capi]
   tests: ClusterOnAWS
   covers: [internal/manager/controller/capi, provider, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]

@@ -3,9 +3,6 @@
 package capi_test
 
 import (
-	"context"
-	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -86,12 +83,7 @@ func awsRecipe() recipe {
 // startFairleadAWS installs Fairlead's provider for AWS load balancers, and runs it with its ServiceAccount.
 func (l *lab) startFairleadAWS(aws *awsEmulator) {
 	l.t.Helper()
-	program := filepath.Join(root(l.t), "bin", "fairlead-aws")
-	build := exec.CommandContext(context.Background(), "go", "build", "-C", filepath.Join(root(l.t), "providers", "aws"), "-ldflags=-s", "-o", program, ".")
-	if out, err := build.CombinedOutput(); err != nil {
-		kubetest.Must(l.t, fmt.Errorf("building the provider: %w\n%s", err, out))
-	}
-
+	program := filepath.Join(root(l.t), "bin", "fairlead-aws") // "make aws-provider" builds it, because the lab cannot download modules.
 	l.sh(`kubectl apply --server-side -k providers/aws/config
 		kubectl wait --for=condition=Established -f providers/aws/config/infrastructure.cluster.x-k8s.io_awsnetworkloadbalancertemplates.yaml`)
 	kubetest.StartProcess(l.t, testkit.Command{
