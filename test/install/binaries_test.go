@@ -41,10 +41,10 @@ func run(m *testing.M) (code int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	fairlead, kustomize = filepath.Join(dir, "fairlead"), filepath.Join(dir, "kustomize")
-	if err := build(ctx, root, fairlead, "./cmd/fairlead"); err != nil {
+	if fairlead, err = testkit.Build(ctx, "cmd/fairlead"); err != nil {
 		return 0, err
 	}
+	kustomize = filepath.Join(dir, "kustomize")
 	if err := build(ctx, filepath.Join(root, "hack", "tools"), kustomize, "sigs.k8s.io/kustomize/kustomize/v5"); err != nil {
 		return 0, err
 	}

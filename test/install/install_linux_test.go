@@ -27,6 +27,7 @@ const (
 
 // TestInstall installs a hub, a tenant cluster and a proxy from config/ and exposes a Service.
 func TestInstall(t *testing.T) {
+	t.Parallel() // TestCredentialRenewal mostly waits.
 	hub, tenant := start(t, "hub"), start(t, "tenant")
 	forHub, forTenant, forHosts := render(t, "default"), render(t, "agent"), render(t, "proxy-remote")
 	hub.apply(t, forHub)
