@@ -97,11 +97,15 @@ race_sample() {
   race test/framework/traffic
 }
 
-race_all() {
+# In these two, fewer tests run at once than usual, because each needs several times the CPU time.
+race_unit() {
   race internal/dataplane/nftables
   prepare build kube
-  # Fewer tests run at once than usual, because each needs several times the CPU time.
   CGO_ENABLED=1 unit -race -count=1 -p 2 -parallel 4 -run "$RUN"
+}
+
+race_integration() {
+  prepare gcc build kube
   CGO_ENABLED=1 integration -race -p 2 -parallel 4 -run "$RUN"
   [[ $RUN ]] || race_tour
 }

@@ -1,4 +1,4 @@
-# The parts of "make test-e2e" and "make test-long". Parts run one after the other, each in its own process.
+# The parts of "make test-e2e" and "make test-long". Each part runs in its own process.
 #
 #   needs     make targets, or commands that hack/deps.sh installs
 #   packages  the folders whose tests have the tier's build tag
@@ -7,6 +7,10 @@
 #   covers    the files and folders whose changes "make test-long SINCE=<commit>" tests with this part
 #
 #   estimatedMinutes  the duration that BUDGET assumes until results.yaml has a pass; the default is 10
+#   sharesMachine     two such parts run at the same time; all others run alone
+#
+# A part of make test-long may share the machine if it checks no rate, latency or failover time. One of make test-e2e
+# may if it needs only about half a core. Neither may exhaust a resource of the kernel, or rewrite a file that others read.
 #
 # A part also covers its own tests, the test helpers that they import, and go.mod.
 # "go test ./hack/parts" checks that every tagged test is in a part,
@@ -38,6 +42,7 @@ e2e:
   - test/framework/traffic
 - name: http
   about: The HTTP data planes, and the recorded answers of ingress-nginx
+  sharesMachine: true
   needs: [envoy, nginx, nft, ip, openssl]
   packages: [internal/dataplane/layer7/layer7test, test/recorded]
 - name: baseline
@@ -50,10 +55,12 @@ e2e:
   packages: [test/announce]
 - name: tunnel
   about: Tenants behind NAT
+  sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy]
   packages: [test/tunnel]
 - name: soak
   about: The first rounds of one seed of the soak test, and the proxies' probes
+  sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/soak]
 - name: demo
@@ -147,11 +154,13 @@ long:
   covers: [api, config/rbac, internal/manager, internal/kube, internal/model/tenancy, internal/proxy/checkpoint]
 - name: schema
   about: Every bound of the CRDs, decoding of accepted values, and the syntax of the Cluster API recipes
+  sharesMachine: true
   needs: [kube, kubectl]
   packages: [test/schema]
   covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
 - name: integration
   about: A rotation of the hub's CA, a restored hub, a hostile join, and the replacement of a proxy
+  sharesMachine: true
   needs: [build, kube]
   packages: [test/integration]
   covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement,
@@ -164,6 +173,7 @@ long:
   covers: [internal/agent/aliases, internal/agent/syncer, internal/agent/source/gateway]
 - name: gateway-versions
   about: The agent with older and newer Gateway API CRDs, undecodable objects and failing watches
+  sharesMachine: true
   needs: [kube]
   packages: [internal/agent]
   covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
@@ -174,12 +184,14 @@ long:
   covers: [cmd/fairlead-demo, internal/agent, internal/proxy/certificates, docs/guides/hosted-control-planes.md, docs/guides/migrate.md]
 - name: kine
   about: The demo's tour on the datastore of k3s
+  sharesMachine: true
   needs: [build, kine]
   packages: [test/demo]
   tests: Kine
   covers: [internal/proxy/watch, internal/model/proxystate, hack/thirdparty/kine]
 - name: dashboard
   about: The dashboard of a healthy fleet, and the README's screenshot
+  sharesMachine: true
   needs: [build, kube, chromium]
   packages: [test/dashboard]
   covers: [internal/cli/dashboard]
@@ -190,6 +202,7 @@ long:
   covers: [internal/manager/backend/contour, internal/manager/backend/service, hack/thirdparty/kube, docs/guides/migrate.md]
 - name: dns
   about: Real DNS and DHCP servers
+  sharesMachine: true
   needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq]
   packages: [test/dns]
   covers: [internal/dns, internal/manager/controller/dns, internal/proxy/announce/dhcp]
@@ -197,6 +210,7 @@ long:
 # Installation and upgrades
 - name: guides
   about: The getting-started guide, and the trial beside MetalLB
+  sharesMachine: true
   needs: [cluster-images, metallb, curl]
   packages: [test/cluster]
   tests: QuickStart|BesideMetalLB
@@ -204,6 +218,7 @@ long:
     docs/getting-started.md, docs/guides/trial.md]
 - name: install
   about: Manifests, systemd units and credentials
+  sharesMachine: true
   estimatedMinutes: 14
   needs: [build, kube, nft]
   packages: [test/install]
@@ -222,6 +237,7 @@ long:
   covers: *upgrade
 - name: rollback
   about: Refused rollbacks and removals, with Helm 3.14 and 4
+  sharesMachine: true
   needs: [cluster-images, oldest-helm]
   packages: [test/cluster]
   tests: Rollback
@@ -246,6 +262,7 @@ long:
   covers: [examples/power-cut, docs/guides/power-cut.md, internal/proxy/checkpoint]
 - name: oldest
   about: The oldest supported Kubernetes, Helm and Gateway API
+  sharesMachine: true
   needs: [kube, oldest, curl, openssl]
   packages: [test/schema, test/cluster]
   tests: OldestVersions
@@ -269,6 +286,7 @@ long:
     internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
+  sharesMachine: true
   needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
   packages: [test/cluster]
   tests: HostPortsStayPrivate|OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
@@ -276,24 +294,28 @@ long:
     internal/dataplane/host/hostports, internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
 - name: conformance
   about: Gateway API's conformance suite, on the standard channel
+  sharesMachine: true
   needs: [cluster-images, conformance-suite]
   packages: [test/cluster]
   tests: ^TestConformance$
   covers: &gateway [internal/agent/source/gateway, internal/agent/routing, hack/thirdparty/conformance]
 - name: conformance-experimental
   about: The same suite on the experimental channel
+  sharesMachine: true
   needs: [cluster-images, conformance-suite]
   packages: [test/cluster]
   tests: ExperimentalConformance
   covers: *gateway
 - name: conformance-newest
   about: The suite's HTTP tests with the CRDs of the newest Gateway API
+  sharesMachine: true
   needs: [cluster-images, newest-gateway-api]
   packages: [test/cluster]
   tests: NewestCRDs
   covers: [internal/kube/gatewayapi]
 - name: services
   about: Kubernetes' own LoadBalancer tests
+  sharesMachine: true
   estimatedMinutes: 15
   needs: [cluster-images, services-suite, dnsmasq]
   packages: [test/cluster]
@@ -307,6 +329,7 @@ long:
   covers: [internal/dataplane/host/ebpf, internal/dataplane/host/hostaddr, internal/dataplane/host/hostports, hack/thirdparty/cilium]
 - name: ipv6
   about: A node without an IPv4 address
+  sharesMachine: true
   needs: [cluster-images, curl]
   packages: [test/cluster]
   tests: IPv6Only
@@ -325,18 +348,21 @@ long:
   covers: *tunnel
 - name: tunnel-conformance
   about: Gateway API's conformance suite through a tunnel
+  sharesMachine: true
   needs: [cluster-images, conformance-suite, curl]
   packages: [test/cluster]
   tests: TunnelConformance
   covers: [internal/tunnel/connector, internal/agent/aliases]
 - name: slow-api
   about: The guides with slow and failing API servers; FAIRLEAD_API_FAULT_SEED selects other faults, and 0 none
+  sharesMachine: true
   needs: [cluster-images, curl]
   packages: [test/cluster]
   tests: SlowAPIServers
   covers: [internal/kube/apiretry, internal/install]
 - name: neighbors
   about: cert-manager and external-dns
+  sharesMachine: true
   needs: [cluster-images, neighbors, pebble, named, openssl, curl]
   packages: [test/cluster]
   tests: CertManager|ExternalDNS|TenantCertificate
@@ -367,16 +393,19 @@ long:
   covers: [internal/manager/controller/capi, provider, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]
 - name: providers
   about: The provider SDK, also over its webhook, and the example providers
+  sharesMachine: true
   needs: [build, kube]
   packages: [test/providers, provider/providertest]
   covers: [provider, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
 - name: haproxy
   about: The HAProxy provider, also on two hosts
+  sharesMachine: true
   needs: [build, kube, haproxy]
   packages: [providers/haproxy/test]
   covers: [provider, providers/haproxy]
 - name: aws
   about: The AWS provider against an emulator
+  sharesMachine: true
   needs: [build, kube, moto, helm]
   packages: [providers/aws/test]
   covers: [provider, providers/aws, charts/fairlead-aws]
@@ -387,6 +416,7 @@ long:
   covers: [bootstrap, internal/proxy/apiproxy, examples/bootstrap]
 - name: bootstrap-clouds
   about: fairlead-bootstrap against cloud emulators
+  sharesMachine: true
   needs: [kube, moto]
   packages: [bootstrap/test]
   covers: [bootstrap]
@@ -396,8 +426,13 @@ long:
   function: race_sample
   estimatedMinutes: 3
   covers: [internal/model/lb, internal/dataplane/health, internal/dataplane/builtin, test/framework/traffic]
-- name: race
-  about: The unit and integration tests, nftables and the demo's tour under the race detector; takes an hour
-  function: race_all
-  estimatedMinutes: 60
-  covers: [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry, test/framework]
+- name: race-unit
+  about: The unit tests and nftables under the race detector
+  function: race_unit
+  estimatedMinutes: 30
+  covers: &race [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry, test/framework]
+- name: race-integration
+  about: The integration tests and the demo's tour under the race detector
+  function: race_integration
+  estimatedMinutes: 30
+  covers: *race

@@ -85,7 +85,7 @@ func execute(command string, o options) error {
 	case "list":
 		return list(os.Stdout, repo, parts, o.format)
 	case "run":
-		r := &runner{options: o, repo: repo, out: os.Stdout, environment: os.Environ()}
+		r := &runner{options: o, repo: repo, out: os.Stdout, environment: os.Environ(), prepare: buildPrerequisites}
 		r.execute = r.executeSteps
 		return r.run(parts)
 	}

@@ -29,7 +29,8 @@ type part struct {
 	Function string   `json:"function"`
 	Covers   []string `json:"covers"`
 
-	EstimatedMinutes int `json:"estimatedMinutes"`
+	EstimatedMinutes int  `json:"estimatedMinutes"`
+	SharesMachine    bool `json:"sharesMachine"`
 
 	// own has the part's tests, and others those that other parts run from the same packages.
 	own, others []test

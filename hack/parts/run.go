@@ -6,22 +6,32 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// runner runs parts one after the other, and records the results of long ones.
+// runner runs parts, and records the results of long ones.
 type runner struct {
 	options
 	repo        checkout
 	out         io.Writer
 	environment []string
-	// execute runs the prerequisites of a part and its steps. It returns how long the steps took.
-	execute func(p *part, steps []step, out io.Writer) (time.Duration, error)
+	// prepare builds or installs the prerequisites of a part, and execute runs its steps.
+	prepare func(p *part, out io.Writer) error
+	execute func(p *part, steps []step, out io.Writer) error
 
 	started time.Time
+	steps   map[*part][]step
+
+	// mu guards out, the results file and the fields below.
+	mu sync.Mutex
 	// summary has a line for each part that ran, and failures the names of those that failed.
 	summary, failures []string
 }
@@ -29,57 +39,73 @@ type runner struct {
 // run runs all parts, or those that most need it and fit in the budget.
 func (r *runner) run(parts []*part) error {
 	r.started = time.Now()
-	steps, err := plan(parts, r.pattern, r.names != "")
+	queue, err := r.queue(parts)
 	if err != nil {
 		return err
 	}
-	if len(steps) == 0 && len(parts) > 0 {
-		return fmt.Errorf("no %s test matches RUN=%s", r.tier, r.pattern)
-	}
-	stepsOf := map[*part][]step{}
-	for _, s := range steps {
-		stepsOf[s.part] = append(stepsOf[s.part], s)
+
+	// The remaining time is checked before each group, because prerequisites can take long to build.
+	var errs []error
+	for group := nextGroup(queue, r.remaining()); len(group) > 0; group = nextGroup(queue, r.remaining()) {
+		errs = append(errs, r.runGroup(group))
+		queue = slices.DeleteFunc(queue, func(s standing) bool { return slices.Contains(group, s) })
 	}
 
-	if r.budget > 0 {
-		err = r.runWithinBudget(parts, stepsOf)
-	} else {
-		for _, p := range parts {
-			err = errors.Join(err, r.runPart(p, stepsOf[p]))
-		}
+	r.summarizeOmitted(queue)
+	if len(r.summary) == 0 && r.budget > 0 {
+		r.summarize("Nothing to run: none of the %d selected parts has failed, never ran or is affected by a change", len(parts))
 	}
-
 	fmt.Fprintf(r.out, "\n%s", strings.Join(r.summary, ""))
 	if len(r.failures) > 0 {
-		return errors.Join(err, fmt.Errorf("these parts failed: %s", strings.Join(r.failures, " ")))
+		errs = append(errs, fmt.Errorf("these parts failed: %s", strings.Join(r.failures, " ")))
 	}
-	return err
+	return errors.Join(errs...)
 }
 
-// runWithinBudget checks the remaining time before each part, because prerequisites can take long to build. It
-// never interrupts a part.
-func (r *runner) runWithinBudget(parts []*part, stepsOf map[*part][]step) error {
-	if r.tier != longTier || r.pattern != "" {
-		return errors.New("BUDGET applies only to whole parts of make test-long")
+// queue returns the parts that have something to run, the most urgent first. It sets r.steps.
+func (r *runner) queue(parts []*part) ([]standing, error) {
+	if r.budget > 0 && (r.tier != longTier || r.pattern != "") {
+		return nil, errors.New("BUDGET applies only to whole parts of make test-long")
 	}
-	all, err := standings(r.repo, parts)
+	steps, err := plan(parts, r.pattern, r.names != "")
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if len(steps) == 0 && len(parts) > 0 {
+		return nil, fmt.Errorf("no %s test matches RUN=%s", r.tier, r.pattern)
+	}
+	r.steps = map[*part][]step{}
+	for _, s := range steps {
+		r.steps[s.part] = append(r.steps[s.part], s)
 	}
 
+	var queue []standing
+	if r.tier == longTier {
+		queue, err = standings(r.repo, parts)
+	} else {
+		for _, p := range parts {
+			queue = append(queue, standing{part: p})
+		}
+	}
+	isIdle := func(s standing) bool { return len(r.steps[s.part]) == 0 || (r.budget > 0 && s.need == isCurrent) }
+	return slices.DeleteFunc(queue, isIdle), err
+}
+
+func (r *runner) remaining() time.Duration {
+	if r.budget == 0 {
+		return math.MaxInt64
+	}
+	return r.budget - time.Since(r.started).Truncate(time.Minute)
+}
+
+// summarizeOmitted names the parts that did not fit in the budget.
+func (r *runner) summarizeOmitted(omitted []standing) {
 	var tooLong, postponed []string
-	for _, s := range all {
-		expected := s.expectedDuration()
-		switch {
-		case s.need == isCurrent:
-		case expected > r.budget:
-			tooLong = append(tooLong, fmt.Sprintf("%s (%s)", s.Name, expected))
-		case expected > r.budget-time.Since(r.started).Truncate(time.Minute):
+	for _, s := range omitted {
+		if s.expectedDuration() > r.budget {
+			tooLong = append(tooLong, fmt.Sprintf("%s (%s)", s.Name, s.expectedDuration()))
+		} else {
 			postponed = append(postponed, s.Name)
-		default:
-			if err := r.runPart(s.part, stepsOf[s.part]); err != nil {
-				return err
-			}
 		}
 	}
 
@@ -89,44 +115,73 @@ func (r *runner) runWithinBudget(parts []*part, stepsOf map[*part][]step) error 
 	if len(tooLong) > 0 {
 		r.summarize("Too long for a budget of %s, so run them with PART: %s", r.budget, strings.Join(tooLong, ", "))
 	}
-	if len(r.summary) == 0 {
-		r.summarize("Nothing to run: none of the %d selected parts has failed, never ran or is affected by a change", len(parts))
-	}
-	return nil
 }
 
 func (r *runner) summarize(format string, args ...any) {
 	r.summary = append(r.summary, fmt.Sprintf(format+"\n", args...))
 }
 
-// runPart returns an error only if it cannot record the result.
-func (r *runner) runPart(p *part, steps []step) error {
-	if len(steps) == 0 {
-		return nil
-	}
-	fmt.Fprintf(r.out, "Part %s, after %.0f s\n", p.Name, time.Since(r.started).Seconds())
-	commit, obstacle := r.recordableCommit()
-	if obstacle != nil && r.tier == longTier {
-		fmt.Fprintf(r.out, "Its result will not be recorded, because %v\n", obstacle)
+// runGroup runs parts in lanes, and never interrupts one. It returns an error only if it cannot record a result.
+func (r *runner) runGroup(group []standing) error {
+	// A build would overload the machine for a running part, and could replace a file that it reads.
+	var prepared []*part
+	before := r.checkTree()
+	for _, s := range group {
+		if before.obstacle != nil && r.tier == longTier {
+			fmt.Fprintf(r.out, "The result of part %s will not be recorded, because %v\n", s.Name, before.obstacle)
+		}
+		if err := r.prepare(s.part, r.out); err != nil {
+			// A failed download says nothing about the tests, so the record does not change.
+			r.summarize("Part %s did not run, because a prerequisite could not be built or installed", s.Name)
+			r.failures = append(r.failures, s.Name)
+			continue
+		}
+		prepared = append(prepared, s.part)
 	}
 
+	var running errgroup.Group
+	running.SetLimit(lanes)
+	for _, p := range prepared {
+		running.Go(func() error { return r.runPart(p, before, len(prepared) == 1) })
+	}
+	return running.Wait()
+}
+
+// runPart prints the output of a part as it appears if the part runs alone, and otherwise at its end.
+func (r *runner) runPart(p *part, before tree, isAlone bool) error {
+	r.mu.Lock()
+	fmt.Fprintf(r.out, "Part %s, after %.0f s\n", p.Name, time.Since(r.started).Seconds())
+	r.mu.Unlock()
+
 	var output bytes.Buffer
-	took, err := r.execute(p, steps, io.MultiWriter(r.out, &output))
-	outcome := result{Commit: commit, Result: passed, Date: time.Now().UTC().Truncate(time.Second), Seconds: int(took.Seconds())}
+	var out io.Writer = &output
+	if isAlone {
+		out = io.MultiWriter(r.out, &output)
+	}
+	began := time.Now()
+	err := r.execute(p, r.steps[p], out)
+	outcome := result{Result: passed, Date: time.Now().UTC().Truncate(time.Second), Seconds: int(time.Since(began).Seconds())}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !isAlone {
+		fmt.Fprintf(r.out, "Output of part %s:\n%s", p.Name, &output)
+	}
 	if err != nil {
 		outcome.Result = failed
 		r.failures = append(r.failures, p.Name)
 	}
+	return r.record(p, outcome, before, output.Bytes())
+}
 
-	after, changed := r.recordableCommit()
-	obstacle = cmp.Or(obstacle, changed)
-	if errors.Is(err, errPrerequisite) {
-		obstacle = errPrerequisite // A failed download says nothing about the tests.
-	}
-	if obstacle == nil && after != commit {
+// record adds an outcome to the summary, and saves it if it counts. before is the tree from which the part was built.
+func (r *runner) record(p *part, outcome result, before tree, output []byte) error {
+	after := r.checkTree()
+	obstacle := cmp.Or(before.obstacle, after.obstacle)
+	if obstacle == nil && after.commit != before.commit {
 		obstacle = errors.New("the commit changed during the run")
 	}
-	if skip := skippedTest.FindSubmatch(output.Bytes()); obstacle == nil && err == nil && skip != nil {
+	if skip := skippedTest.FindSubmatch(output); obstacle == nil && outcome.Result == passed && skip != nil {
 		obstacle = fmt.Errorf("it skipped %s", skip[1])
 	}
 
@@ -137,12 +192,11 @@ func (r *runner) runPart(p *part, steps []step) error {
 		r.summarize("Part %s %s in %s; not recorded, because %v", p.Name, outcome.Result, outcome.duration(), obstacle)
 	default:
 		r.summarize("Part %s %s in %s; recorded in %s", p.Name, outcome.Result, outcome.duration(), resultsFile)
+		outcome.Commit = before.commit
 		return saveResult(r.repo, p.Name, outcome)
 	}
 	return nil
 }
-
-var errPrerequisite = errors.New("a prerequisite could not be built or installed")
 
 var (
 	// skippedTest matches the reports of "go test -v" and of gotestsum.
@@ -151,46 +205,53 @@ var (
 	narrowingVariable = regexp.MustCompile(`^(?:(FAIRLEAD_\w+)=.|(GOFLAGS)=.*-(?:run|skip|short|list|exec|overlay|count[= ]0)\b)`)
 )
 
-// recordableCommit returns the commit for which a result would count, or why it would count for none.
-func (r *runner) recordableCommit() (string, error) {
+// tree has the commit for which a result would count, or why it would count for none.
+type tree struct {
+	commit   string
+	obstacle error
+}
+
+func (r *runner) checkTree() tree {
 	if r.tier != longTier {
-		return "", errors.New("it is not a long part")
+		return tree{obstacle: errors.New("it is not a long part")}
 	}
 	if r.pattern != "" {
-		return "", errors.New("RUN selects some of its tests")
+		return tree{obstacle: errors.New("RUN selects some of its tests")}
 	}
 	for _, variable := range r.environment {
 		if match := narrowingVariable.FindStringSubmatch(variable); match != nil {
-			return "", fmt.Errorf("%s%s changes its tests", match[1], match[2])
+			return tree{obstacle: fmt.Errorf("%s%s changes its tests", match[1], match[2])}
 		}
 	}
-	return r.repo.cleanCommit()
+	commit, err := r.repo.cleanCommit()
+	return tree{commit: commit, obstacle: err}
+}
+
+func buildPrerequisites(p *part, out io.Writer) error {
+	return runScript(out, append([]string{"prepare"}, p.Needs...)...)
 }
 
 // executeSteps runs every step, even after a failure.
-func (r *runner) executeSteps(p *part, steps []step, out io.Writer) (time.Duration, error) {
-	script := func(args ...string) error {
-		cmd := exec.Command("hack/test.sh", args...)
-		cmd.Stdout, cmd.Stderr = out, out
-		return cmd.Run()
-	}
-	if err := script(append([]string{"prepare"}, p.Needs...)...); err != nil {
-		return 0, errPrerequisite
-	}
-
+func (r *runner) executeSteps(p *part, steps []step, out io.Writer) error {
 	subtests := ""
 	if _, below, found := strings.Cut(r.pattern, "/"); found {
 		subtests = "/" + below
 	}
-	began := time.Now()
+
 	var errs []error
 	for _, s := range steps {
 		if s.dir == "" {
-			errs = append(errs, script(p.Function))
+			errs = append(errs, runScript(out, p.Function))
 			continue
 		}
 		selection := "^(" + strings.Join(s.tests, "|") + ")$" + subtests
-		errs = append(errs, script("gotest", s.dir, "-v", "-tags", r.tier, "-parallel", "4", "-run", selection, "."))
+		errs = append(errs, runScript(out, "gotest", s.dir, "-v", "-tags", r.tier, "-parallel", "4", "-run", selection, "."))
 	}
-	return time.Since(began), errors.Join(errs...)
+	return errors.Join(errs...)
+}
+
+func runScript(out io.Writer, args ...string) error {
+	cmd := exec.Command("hack/test.sh", args...)
+	cmd.Stdout, cmd.Stderr = out, out
+	return cmd.Run()
 }

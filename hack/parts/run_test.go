@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,8 +23,11 @@ type project struct {
 	parts []*part
 	// behavior replaces the tests of a part. By default, they pass after ten minutes of a fake clock.
 	behavior map[string]func(io.Writer) error
-	ran      []string
 	output   bytes.Buffer
+	running  atomic.Int32
+
+	mu  sync.Mutex
+	ran []string
 }
 
 func withProject(t *testing.T, test func(*project)) {
@@ -74,18 +79,43 @@ func (p *project) run(o options, environment ...string) error {
 		p.Fatal(err)
 	}
 
-	execute := func(part *part, _ []step, out io.Writer) (time.Duration, error) {
-		began := time.Now()
-		p.ran = append(p.ran, part.Name)
-		time.Sleep(10 * time.Minute)
-		var err error
-		if behavior := p.behavior[part.Name]; behavior != nil {
-			err = behavior(out)
-		}
-		return time.Since(began), err
-	}
-	r := &runner{options: o, repo: p.repo, out: &p.output, environment: environment, execute: execute}
+	r := &runner{options: o, repo: p.repo, out: &p.output, environment: environment, prepare: p.prepare, execute: p.execute}
 	return r.run(parts)
+}
+
+func (p *project) prepare(part *part, _ io.Writer) error {
+	if p.running.Load() > 0 {
+		p.Errorf("the prerequisites of part %s were built while another part ran", part.Name)
+	}
+	if slices.Contains(part.Needs, "missing") {
+		return errors.New("exit status 2")
+	}
+	return nil
+}
+
+func (p *project) execute(part *part, _ []step, out io.Writer) error {
+	p.mu.Lock()
+	p.ran = append(p.ran, part.Name)
+	p.mu.Unlock()
+	p.running.Add(1)
+	defer p.running.Add(-1)
+
+	time.Sleep(5 * time.Minute)
+	if !part.SharesMachine && p.running.Load() > 1 {
+		p.Errorf("part %s did not run alone", part.Name)
+	}
+	time.Sleep(5 * time.Minute)
+	if behavior := p.behavior[part.Name]; behavior != nil {
+		return behavior(out)
+	}
+	return nil
+}
+
+// share lets the named parts share the machine.
+func (p *project) share(names string) {
+	for _, part := range p.parts {
+		part.SharesMachine = slices.Contains(strings.Fields(names), part.Name)
+	}
 }
 
 func (p *project) mustRun(o options) {
@@ -195,6 +225,53 @@ func TestBudgetNamesPartsThatAreTooLong(t *testing.T) {
 		p.mustRun(options{budget: 45 * time.Minute})
 		if !slices.Equal(p.ran, []string{"b"}) || !strings.Contains(p.output.String(), "so run them with PART: a (1h0m0s)") {
 			p.Errorf("ran %q, want only b, which overruns its estimate:\n%s", p.ran, &p.output)
+		}
+	})
+}
+
+func TestPartsThatShareMachineRunInTwoLanes(t *testing.T) {
+	withProject(t, func(p *project) {
+		p.share("a c d e")
+		p.behavior["c"] = func(out io.Writer) error {
+			fmt.Fprintln(out, "--- FAIL: TestOne")
+			return fail(out)
+		}
+
+		began := time.Now()
+		err := p.run(options{})
+		if took := time.Since(began); err == nil || took != 30*time.Minute {
+			p.Errorf("took %s with the error %v, want 20m for four parts and 10m for b, and an error", took, err)
+		}
+		got := p.results()
+		if len(got) != 5 || got["c"].Result != failed || got["a"].Result != passed || got["e"].duration() != 10*time.Minute {
+			p.Errorf("got the results %+v, want five, of which only c failed", got)
+		}
+		if !strings.Contains(p.output.String(), "Output of part c:\n--- FAIL: TestOne\n") {
+			p.Errorf("the output of part c is missing:\n%s", &p.output)
+		}
+	})
+}
+
+func TestSharingPartsTakeNoTimeFromMoreUrgentOnes(t *testing.T) {
+	withProject(t, func(p *project) {
+		p.share("a c d e")
+
+		p.mustRun(options{budget: 20 * time.Minute})
+		slices.Sort(p.ran)
+		if !slices.Equal(p.ran, []string{"a", "b", "c"}) || !strings.Contains(p.output.String(), "Left for another run: d e\n") {
+			p.Errorf("ran %q, want a with c in the free lane, and then b:\n%s", p.ran, &p.output)
+		}
+	})
+}
+
+func TestFailedPrerequisiteIsNotRecorded(t *testing.T) {
+	withProject(t, func(p *project) {
+		p.share("a b")
+		p.parts[0].Needs = []string{"missing"}
+
+		err := p.run(options{names: "a b"})
+		if got := p.results(); err == nil || len(got) != 1 || got["b"].Result != passed {
+			p.Errorf("got the error %v and the results %+v, want an error and only the pass of b", err, got)
 		}
 	})
 }
