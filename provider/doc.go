@@ -11,6 +11,6 @@
 //   - retries errors with exponential backoff, unless they are [Terminal];
 //   - keeps reconciling other objects if a Provider method panics or hangs.
 //
-// The controller reads LoadBalancers, TargetGroups, Tenants and Clusters. It writes only provider
-// objects and Events. Package providertest has the conformance suite for providers.
+// The controller watches LoadBalancers, LoadBalancerClasses, TargetGroups, Tenants and Clusters. It
+// writes only provider objects and Events. Package providertest has the conformance suite for providers.
 package provider

@@ -1,20 +1,15 @@
 package provider
 
 import (
-	"context"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
-	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
 func TestHealthCheck(t *testing.T) {
@@ -23,15 +18,10 @@ func TestHealthCheck(t *testing.T) {
 	if err := AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	live := interceptor.NewClient(fake.NewClientBuilder().WithScheme(scheme).WithObjects(
+	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(
 		&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "checks"}, Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &v1alpha1.ClassDefaults{HealthCheck: ofClass}}},
 		&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "plain"}},
-	).Build(), interceptor.Funcs{Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
-		if key.Name == "forbidden" {
-			return apierrors.NewForbidden(schema.GroupResource{}, key.Name, nil)
-		}
-		return c.Get(ctx, key, o, opts...)
-	}})
+	).Build()
 	for name, tc := range map[string]struct {
 		own          *clusterv1.HealthCheck
 		class        string
@@ -43,7 +33,6 @@ func TestHealthCheck(t *testing.T) {
 		"class without defaults":         {controlPlane: true, class: "plain", can: Supports{HealthCheck: true}, want: translate.Readyz()},
 		"class not found":                {controlPlane: true, class: "none", can: Supports{HealthCheck: true}, want: translate.Readyz()},
 		"class default":                  {controlPlane: true, class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
-		"class forbidden":                {controlPlane: true, class: "forbidden", can: Supports{HealthCheck: true}},
 		"explicit check overrides class": {controlPlane: true, class: "checks", own: own, can: Supports{HealthCheck: true}, want: own},
 		"unsupported, class default":     {controlPlane: true, class: "checks"},
 		"unsupported, explicit check":    {controlPlane: true, own: own, want: own}, // Supports.validate rejects the health check later.
@@ -51,7 +40,7 @@ func TestHealthCheck(t *testing.T) {
 		"workload with class default":    {class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := &scope{reconciler: &reconciler{live: live, Options: Options{Supports: tc.can}}}
+			p := &scope{reconciler: &reconciler{client: api, Options: Options{Supports: tc.can}}}
 			l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod", ClassName: tc.class, HealthCheck: tc.own}}
 			err := p.loadClass(t.Context(), l)
 			got := p.healthCheck(l, tc.controlPlane)

@@ -9,10 +9,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	capicontract "fairlead.dev/fairlead/internal/kube/capi/contract"
-	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
-	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -53,33 +51,21 @@ func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.
 	return out, nil
 }
 
-// loadClass sets p.class, unless l has no class or it does not exist. It bypasses the cache, but records
-// unknown fields as the cache does.
-//
-// The controller needs no permission to read the class of an operator's LoadBalancer. Without it, the class
-// is ignored, so that targets can still be updated.
+// loadClass sets p.class, unless l has no class or it does not exist.
 func (p *scope) loadClass(ctx context.Context, l *clusterv1.LoadBalancer) error {
 	if l.Spec.ClassName == "" {
 		return nil
 	}
-	stored := &unstructured.Unstructured{}
-	stored.SetGroupVersionKind(v1alpha1.GroupVersion.WithKind("LoadBalancerClass"))
-	switch err := p.live.Get(ctx, client.ObjectKey{Name: l.Spec.ClassName}, stored); {
-	case apierrors.IsNotFound(err):
+	class := &v1alpha1.LoadBalancerClass{}
+	err := p.client.Get(ctx, client.ObjectKey{Name: l.Spec.ClassName}, class)
+	if apierrors.IsNotFound(err) {
 		return nil
-	case apierrors.IsForbidden(err) && p.tenant == nil:
-		p.classForbidden = true
-		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return fmt.Errorf("reading LoadBalancerClass %s: %w", l.Spec.ClassName, err)
 	}
-
-	data, err := stored.MarshalJSON()
-	if err != nil {
-		return err
-	}
-	p.class = &v1alpha1.LoadBalancerClass{}
-	return skewclient.Unmarshal(data, p.class, skew.Provider)
+	p.class = class
+	return nil
 }
 
 // cluster reads the Cluster that l or o belongs to, bypassing the cache. It returns nil if there is

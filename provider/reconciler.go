@@ -134,9 +134,8 @@ type scope struct {
 	rec    *record
 	// tenant owns the object's namespace, or is nil.
 	tenant *v1alpha1.Tenant
-	// class is the LoadBalancer's class. It is nil if there is none, or if classForbidden is true.
-	class          *v1alpha1.LoadBalancerClass
-	classForbidden bool
+	// class is the LoadBalancer's class, or nil.
+	class *v1alpha1.LoadBalancerClass
 	// blocked explains why the Tenant's load balancer must have no targets.
 	blocked *diagnostic.Problem
 	// sourceRanges is the LoadBalancer's spec.sourceRanges.
@@ -400,6 +399,7 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 		now:       time.Now(), settle: p.Settle, drainTimeout: selected.drainTimeout,
 	})
 	p.groups, p.planned = selected.groups, &pl
+	p.refusedGroup = selected.problem
 	for _, a := range pl.unexpected {
 		p.event(corev1.EventTypeWarning, contract.ReasonUnexpectedTarget, "RemoveTarget", "Removing target %s, which was added directly at the provider. Add targets through a TargetGroup instead.", a)
 	}

@@ -147,6 +147,7 @@ func (r *reconciler) watch(mgr manager.Manager, requeue chan event.GenericEvent)
 		Watches(&clusterv1.LoadBalancer{}, handler.EnqueueRequestsFromMapFunc(r.mapLoadBalancer), builder.WithPredicates(specOrMetadataChanged)).
 		Watches(&v1alpha1.TargetGroup{}, handler.EnqueueRequestsFromMapFunc(r.mapTargetGroup), builder.WithPredicates(predicate.Or(specOrMetadataChanged, quotaChanged))).
 		Watches(&v1alpha1.Tenant{}, handler.EnqueueRequestsFromMapFunc(r.mapTenant), builder.WithPredicates(tenantChanged)).
+		Watches(&v1alpha1.LoadBalancerClass{}, handler.EnqueueRequestsFromMapFunc(r.mapClass), builder.WithPredicates(specOrMetadataChanged)).
 		WatchesRawSource(source.Channel(requeue, &handler.EnqueueRequestForObject{})).
 		WithOptions(controller.Options{
 			MaxConcurrentReconciles: r.Concurrent,
@@ -181,14 +182,24 @@ func (r *reconciler) mapLoadBalancer(ctx context.Context, o client.Object) []rec
 
 // mapTargetGroup maps a TargetGroup to the provider objects of the LoadBalancers that select it.
 func (r *reconciler) mapTargetGroup(ctx context.Context, o client.Object) []reconcile.Request {
+	return r.mapLoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return translate.Selects(l, o) })
+}
+
+// mapClass maps a LoadBalancerClass to the provider objects of its LoadBalancers.
+func (r *reconciler) mapClass(ctx context.Context, o client.Object) []reconcile.Request {
+	return r.mapLoadBalancers(ctx, metav1.NamespaceAll, func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() })
+}
+
+// mapLoadBalancers returns requests for the provider objects of the LoadBalancers in namespace that satisfy f.
+func (r *reconciler) mapLoadBalancers(ctx context.Context, namespace string, f func(*clusterv1.LoadBalancer) bool) []reconcile.Request {
 	all := &clusterv1.LoadBalancerList{}
-	if err := r.client.List(ctx, all, client.InNamespace(o.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
-		r.log.Error(err, "failed to list LoadBalancers for a TargetGroup", "namespace", o.GetNamespace())
+	if err := r.client.List(ctx, all, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
+		r.log.Error(err, "failed to list LoadBalancers", "namespace", namespace)
 		return nil
 	}
 	var out []reconcile.Request
 	for i := range all.Items {
-		if translate.Selects(&all.Items[i], o) {
+		if f(&all.Items[i]) {
 			out = append(out, r.mapLoadBalancer(ctx, &all.Items[i])...)
 		}
 	}

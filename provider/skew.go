@@ -32,20 +32,21 @@ func NewCache(cfg *rest.Config, options cache.Options) (cache.Cache, error) {
 // recordingCache shows Setup that a cache is from NewCache.
 type recordingCache struct{ cache.Cache }
 
-const upgradeAdvice = "Upgrade the provider, or remove the setting."
-
 // lackedSetting returns a Problem if l or its class has a setting of a newer version of Fairlead.
 func (p *scope) lackedSetting(l *clusterv1.LoadBalancer) *diagnostic.Problem {
-	if setting := skew.UnknownOf(l).Required; setting != "" {
-		return diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: the provider's version lacks %s. %s",
-			l.Name, setting, upgradeAdvice)
+	if problem := lackedSettingOf("LoadBalancer", l); problem != nil || p.class == nil {
+		return problem
 	}
-	if p.class != nil && skew.UnknownOf(p.class).Required != "" {
-		return diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancerClass %s: the provider's version lacks %s. %s",
-			p.class.Name, skew.UnknownOf(p.class).Required, upgradeAdvice)
+	return lackedSettingOf("LoadBalancerClass", p.class)
+}
+
+func lackedSettingOf(kind string, o metav1.Object) *diagnostic.Problem {
+	if setting := skew.UnknownOf(o).Required; setting != "" {
+		return diagnostic.Problemf(contract.ReasonNotSupported,
+			"%s %s: the provider's version lacks %s. Upgrade the provider, or remove the setting.", kind, o.GetName(), setting)
 	}
-	if problem := translate.LackedSetting(l); problem != nil { // The agent that copied l to the hub lacks a setting.
-		return diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s.", l.Name, problem.Message)
+	if problem := translate.LackedSetting(o); problem != nil { // The agent that wrote o lacks a setting.
+		return diagnostic.Problemf(contract.ReasonNotSupported, "%s %s: %s.", kind, o.GetName(), problem.Message)
 	}
 	return nil
 }

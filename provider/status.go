@@ -42,6 +42,8 @@ type report struct {
 	// match the spec. Neither stops target updates.
 	endpointMismatch, rejected *diagnostic.Problem
 	planned                    *targetPlan
+	// refusedGroup explains why the targets of a selected TargetGroup get no traffic.
+	refusedGroup *diagnostic.Problem
 	// groups lists the TargetGroups that this reconcile read.
 	groups                     []contract.ObservedTargetGroup
 	resolves                   *bool
@@ -262,6 +264,8 @@ func (r *report) degraded(mismatch *diagnostic.Problem) *diagnostic.Problem {
 	case mismatch != nil:
 		return mismatch
 	case r.planned == nil:
+	case r.refusedGroup != nil:
+		return r.refusedGroup
 	case len(r.groups) == 0:
 		return &diagnostic.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup, so its targets are left unchanged. Correct spec.selector or create a TargetGroup. To remove all targets, use an empty TargetGroup."}
 	case len(r.planned.targets) > 0 && !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.Reason != contract.ReasonQuotaExceeded }):

@@ -11,7 +11,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
-	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
@@ -27,8 +26,10 @@ type selection struct {
 	groups []contract.ObservedTargetGroup
 	// drainTimeout is the default for targets that do not set their own.
 	drainTimeout time.Duration
-	// refused has the addresses in the TargetGroups that use a setting of a newer version.
+	// refused has the addresses in the TargetGroups that use a setting of a newer version, and problem names
+	// the first such group. Their targets are not in targets.
 	refused map[string]bool
+	problem *diagnostic.Problem
 }
 
 // selectTargets returns the targets that the external load balancer should have, from the TargetGroups that l
@@ -53,15 +54,20 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 			continue
 		}
 		out.groups = append(out.groups, contract.ObservedTargetGroup{Name: g.Name, UID: string(g.UID), Generation: g.Generation})
+		if problem := lackedSettingOf("TargetGroup", g); problem != nil {
+			out.problem = cmp.Or(out.problem, problem)
+			for j := range g.Spec.Targets {
+				out.refused[addressOf(&g.Spec.Targets[j], l.Spec.IPFamilies)] = true
+			}
+			continue
+		}
+
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 		for j := range g.Spec.Targets {
 			t := p.buildTarget(l, g, j, disabled && g.DeletionTimestamp == nil)
 			t.drainTimeout = out.drainTimeout
 			if d := g.Spec.Targets[j].DrainTimeout; d != nil {
 				t.drainTimeout = d.Duration
-			}
-			if skew.UnknownOf(g).Required != "" {
-				out.refused[addressOf(&g.Spec.Targets[j], l.Spec.IPFamilies)] = true
 			}
 			t.overQuota = admission.Excludes(g, j)
 			if t.overQuota {
@@ -89,9 +95,6 @@ func (p *scope) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 		t.missing = &diagnostic.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
 	case p.blocked != nil:
 		t.missing = p.blocked
-	case skew.UnknownOf(g).Required != "":
-		t.missing = diagnostic.Problemf(contract.ReasonNotSupported, "TargetGroup %s: the provider's version lacks %s. %s",
-			g.Name, skew.UnknownOf(g).Required, upgradeAdvice)
 	case !p.mayServe(t.Address):
 		t.missing = diagnostic.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", t.Address)
 	case err != nil && !p.Supports.Names:
@@ -119,10 +122,9 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 }
 
 // healthCheck returns the health check for l's targets. If l specifies none, it returns the default
-// check, but only if the provider supports custom health checks and the controller may read the
-// LoadBalancerClass.
+// check, but only if the provider supports custom health checks.
 func (p *scope) healthCheck(l *clusterv1.LoadBalancer, controlPlane bool) *clusterv1.HealthCheck {
-	if l.Spec.HealthCheck != nil || !p.Supports.HealthCheck || p.classForbidden {
+	if l.Spec.HealthCheck != nil || !p.Supports.HealthCheck {
 		return l.Spec.HealthCheck
 	}
 

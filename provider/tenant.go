@@ -37,9 +37,13 @@ func (p *scope) restrictToTenant(ctx context.Context, candidates []*clusterv1.Lo
 	if err := p.loadClass(ctx, l); err != nil {
 		return nil, err
 	}
-	if r, rejected := translate.Rejection(translate.Validate(l, p.class, p.tenant)); rejected {
+	switch r, rejected := translate.Rejection(translate.Validate(l, p.class, p.tenant)); {
+	case rejected && r.Reason == clusterv1.ReasonNotSupported:
+		// A newer manager accepts l, so the tenant learns the cause only through this reason.
+		p.blocked = diagnostic.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s: %s.", l.Name, r.Field, r.Message)
+	case rejected:
 		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s was rejected: %s: %s.", l.Name, r.Field, r.Message)
-	} else if translate.CreatedForOtherClass(p.object, l) { // The tenant can pause the manager, which would replace the object.
+	case translate.CreatedForOtherClass(p.object, l): // The tenant can pause the manager, which would replace the object.
 		p.blocked = diagnostic.Problemf(contract.ReasonNotAllowed, "LoadBalancer %s now has the class %s, but this object was created for another class. Delete this object.", l.Name, l.Spec.ClassName)
 	}
 	return []*clusterv1.LoadBalancer{translate.ForProvider(l, p.tenant)}, nil

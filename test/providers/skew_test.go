@@ -46,21 +46,29 @@ func testNewerSettings(t *testing.T, h *hub, control string, controller *testkit
 		name    string
 		object  client.Object
 		fixture *fooFixture
-		reason  string
 		serves  bool
 	}{
-		{name: "operator's LoadBalancer", object: operatorsLB, fixture: operators, reason: contract.ReasonNotSupported, serves: true},
-		{name: "TargetGroup", object: operators.group, fixture: operators, reason: contract.ReasonNoActiveTargets},
-		{name: "tenant's LoadBalancer", object: tenantsLB, fixture: tenants, reason: contract.ReasonNotAllowed},
-		{name: "Tenant", object: tenant, fixture: tenants, reason: contract.ReasonNotAllowed},
-		{name: "class", object: class, fixture: tenants, reason: contract.ReasonNotAllowed},
+		{name: "operator's LoadBalancer", object: operatorsLB, fixture: operators, serves: true},
+		{name: "TargetGroup", object: operators.group, fixture: operators},
+		{name: "tenant's LoadBalancer", object: tenantsLB, fixture: tenants},
+		{name: "Tenant", object: tenant, fixture: tenants},
+		{name: "class", object: class, fixture: tenants},
 	} {
 		t.Log("setting the field in the " + c.name)
 		h.setFuture(t, c.object, "true")
-		c.fixture.waitForOutcome(metav1.ConditionTrue, c.reason, c.serves)
+		c.fixture.waitForOutcome(metav1.ConditionTrue, contract.ReasonNotSupported, c.serves)
 		h.setFuture(t, c.object, "null")
 		c.fixture.waitForOutcome(metav1.ConditionFalse, contract.ReasonAsExpected, true)
 	}
+
+	t.Log("deleting a target beside a refused TargetGroup")
+	refused := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "newer", Name: "refused", Labels: operators.group.Labels}}
+	refused.Spec.Targets = []v1alpha1.Target{{Name: "other", UID: "other", Addresses: []string{h.Address(233).String()}}}
+	h.Create(t, refused)
+	h.setFuture(t, refused, "true")
+	operators.waitForOutcome(metav1.ConditionTrue, contract.ReasonNotSupported, true)
+	kubetest.Update(t, h.API, operators.group, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = nil })
+	operators.waitForOutcome(metav1.ConditionTrue, contract.ReasonNotSupported, false)
 }
 
 // newTenantFixture creates a Tenant with a LoadBalancer of a class, whose target's address ends in machine.
@@ -98,10 +106,6 @@ func (h *hub) setFuture(t *testing.T, o client.Object, value string) {
 // waitForOutcome waits for the provider object's Degraded condition, and until connections work or fail.
 func (f *fooFixture) waitForOutcome(degraded metav1.ConditionStatus, reason string, serves bool) {
 	f.t.Helper()
-	// The provider does not watch classes, so the test triggers what the next resync would do.
-	kubetest.Update(f.t, f.API, f.foo, func(o *api.FooLoadBalancer) {
-		metav1.SetMetaDataAnnotation(&o.ObjectMeta, "example.com/awaited", reason)
-	})
 	kubetest.Wait(f.t, f.API, f.foo, "reason "+reason, func(o *api.FooLoadBalancer) error {
 		c, _, err := dial(*o.Spec.Endpoint)
 		if err == nil {
