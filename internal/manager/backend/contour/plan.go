@@ -140,6 +140,7 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 			continue
 		}
 		model = p.restrict(model)
+		p.reportOmittedTargets(route)
 		models = append(models, model)
 		maps.Copy(backends, model.Backends)
 
@@ -162,6 +163,18 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 	for _, h := range hosts {
 		content := fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}
 		p.add(httpProxyKind, httpProxyName(class.Name, h.Name), content, routesByHost[h.Name]...)
+	}
+}
+
+// reportOmittedTargets adds a warning to the result of a Route for each of its TargetGroups whose targets are
+// not all in the EndpointSlices.
+func (p *plan) reportOmittedTargets(route *v1alpha1.Route) {
+	status := p.results[route.Name]
+	for g := range tenancy.Items(p.groups) {
+		problems := p.endpoints[g.Name].Problems
+		if len(problems) > 0 && translate.RouteSelects(route, g) {
+			status.Degraded = append(status.Degraded, *diagnostic.Problemf(problems[0].Reason, "TargetGroup %s: %s", g.Name, problems[0].Message))
+		}
 	}
 }
 

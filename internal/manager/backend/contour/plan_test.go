@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
@@ -101,5 +102,31 @@ func TestPlanReportsMissingDefaultCertificate(t *testing.T) {
 		if got := p.results["shop"].Degraded; len(got) != want {
 			t.Errorf("default certificate %q: got the problems %+v, want %d", secret, got, want)
 		}
+	}
+}
+
+func TestPlanReportsTargetGroupWithUnknownSetting(t *testing.T) {
+	route := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "shop"}}
+	const spec = `{className: contour, backends: [{name: web, selector: {a: b}, port: 80}],
+		virtualHosts: [{hostnames: [a.example.com], rules: [{backend: web}]}]}`
+	if err := yaml.UnmarshalStrict([]byte(spec), &route.Spec); err != nil {
+		t.Fatal(err)
+	}
+	group := v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "pods", Labels: map[string]string{"a": "b"}}}
+	skew.SetUnknown(&group, skew.Unknown{Reader: skew.Manager, Required: "spec.future"})
+	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contour"}}
+	class.Spec.Contour = &v1alpha1.ClassContour{}
+	tenants := []v1alpha1.Tenant{{ObjectMeta: metav1.ObjectMeta{Name: "prod"}, Spec: v1alpha1.TenantSpec{Hostnames: []string{"*.example.com"}}}}
+
+	p := newPlan(&inputs{
+		namespace:   "prod",
+		tenant:      &tenants[0],
+		delegations: tenancy.Delegate(tenancy.Items(tenants), tenancy.Items([]v1alpha1.LoadBalancerClass{*class})),
+		routes:      []*v1alpha1.Route{route},
+		groups:      []v1alpha1.TargetGroup{group},
+		classes:     map[string]*v1alpha1.LoadBalancerClass{class.Name: class},
+	})
+	if got := p.results["shop"].Degraded; len(got) != 1 || !strings.Contains(got[0].Message, "lacks the setting spec.future") {
+		t.Errorf("got the warnings %+v, want one that names the setting", got)
 	}
 }

@@ -288,7 +288,7 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	}
 	s.AdmittedGeneration = in.admittedGeneration
 	failure := in.failure()
-	waiting := failure != nil && failure.Reason == clusterv1.ReasonWaitingForProxies
+	waiting := isWaiting(failure)
 	if waiting && isProgrammed(in.route) {
 		return failure.Reason // A restarting proxy does not undo what it has applied.
 	}
@@ -296,6 +296,8 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	success := clusterv1.ReasonProgrammed
 	if in.delegated != nil {
 		addresses, success = in.delegated.Addresses, v1alpha1.ReasonDelegated
+		// A rejection must not hide that the backend has yet to report the addresses.
+		waiting = waiting || isWaiting(in.delegated.Failure)
 	} else if in.parent != nil {
 		for _, a := range in.parent.Status.Addresses {
 			addresses = append(addresses, a.Value)
@@ -316,6 +318,10 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 		set(clusterv1.ConditionDegraded, false, diagnostic.Problem{Reason: clusterv1.ReasonAsExpected})
 	}
 	return success
+}
+
+func isWaiting(failure *diagnostic.Problem) bool {
+	return failure != nil && failure.Reason == clusterv1.ReasonWaitingForProxies
 }
 
 // parentProblem returns why the LoadBalancer that should serve the Route cannot do so, or nil.

@@ -9,7 +9,10 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -79,5 +82,18 @@ func TestRouteNamesWhyItsParentCannotServeIt(t *testing.T) {
 		if got := in.failure(); got == nil || got.Reason != clusterv1.ReasonNotServed || !strings.Contains(got.Message, want) {
 			t.Errorf("got %+v, want NotServed with %q", got, want)
 		}
+	}
+}
+
+func TestRejectedRouteKeepsAddressesUntilBackendReports(t *testing.T) {
+	status := &v1alpha1.RouteStatus{Addresses: []string{"192.0.2.1"}}
+	in := inputs{
+		route:     &v1alpha1.Route{},
+		problems:  []lb.Problem{{Effect: lb.Rejected, Reason: clusterv1.ReasonNotSupported}},
+		delegated: &backend.RouteStatus{Failure: &diagnostic.Problem{Reason: clusterv1.ReasonWaitingForProxies}},
+	}
+
+	if reason := in.describe(status); reason != clusterv1.ReasonNotSupported || len(status.Addresses) != 1 {
+		t.Errorf("got the reason %s and the addresses %q, want NotSupported and the previous address", reason, status.Addresses)
 	}
 }
