@@ -9,8 +9,9 @@
 #   estimatedMinutes  the duration that BUDGET assumes until results.yaml has a pass; the default is 10
 #   sharesMachine     two such parts run at the same time; all others run alone
 #
-# A part of make test-long may share the machine if it checks no rate, latency or failover time. One of make test-e2e
-# may if it needs only about half a core. Neither may exhaust a resource of the kernel, or rewrite a file that others read.
+# A part of make test-long may share the machine unless it must reach a request rate, or has a time limit below two
+# seconds. One of make test-e2e may if it needs only about half a core. Neither may exhaust a resource of the kernel,
+# or rewrite a file that other parts read.
 #
 # A part also covers its own tests, the test helpers that they import, and go.mod.
 # "go test ./hack/parts" checks that every tagged test is in a part,
@@ -406,7 +407,7 @@ long:
 - name: aws
   about: The AWS provider against an emulator
   sharesMachine: true
-  needs: [build, kube, moto, helm]
+  needs: [build, kube, aws-provider, moto, helm]
   packages: [providers/aws/test]
   covers: [provider, providers/aws, charts/fairlead-aws]
 - name: bootstrap

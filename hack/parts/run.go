@@ -44,11 +44,11 @@ func (r *runner) run(parts []*part) error {
 		return err
 	}
 
-	// The remaining time is checked before each group, because prerequisites can take long to build.
 	var errs []error
 	for group := nextGroup(queue, r.remaining()); len(group) > 0; group = nextGroup(queue, r.remaining()) {
-		errs = append(errs, r.runGroup(group))
-		queue = slices.DeleteFunc(queue, func(s standing) bool { return slices.Contains(group, s) })
+		done, err := r.runGroup(group)
+		errs = append(errs, err)
+		queue = slices.DeleteFunc(queue, func(s standing) bool { return slices.Contains(done, s) })
 	}
 
 	r.summarizeOmitted(queue)
@@ -121,36 +121,52 @@ func (r *runner) summarize(format string, args ...any) {
 	r.summary = append(r.summary, fmt.Sprintf(format+"\n", args...))
 }
 
-// runGroup runs parts in lanes, and never interrupts one. It returns an error only if it cannot record a result.
-func (r *runner) runGroup(group []standing) error {
+// runGroup runs parts in lanes, and returns those that it ran or could not prepare. It never interrupts a part,
+// but after the first one it starts none that no longer fits, or whose prerequisites are outdated.
+//
+// It returns an error only if it cannot record a result.
+func (r *runner) runGroup(group []standing) (done []standing, _ error) {
 	// A build would overload the machine for a running part, and could replace a file that it reads.
-	var prepared []*part
-	before := r.checkTree()
+	var prepared []standing
+	built := r.checkTree()
 	for _, s := range group {
-		if before.obstacle != nil && r.tier == longTier {
-			fmt.Fprintf(r.out, "The result of part %s will not be recorded, because %v\n", s.Name, before.obstacle)
+		if len(prepared) > 0 && groupDuration(append(slices.Clone(prepared), s)) > r.remaining() {
+			continue
 		}
 		if err := r.prepare(s.part, r.out); err != nil {
 			// A failed download says nothing about the tests, so the record does not change.
 			r.summarize("Part %s did not run, because a prerequisite could not be built or installed", s.Name)
 			r.failures = append(r.failures, s.Name)
+			done = append(done, s)
 			continue
 		}
-		prepared = append(prepared, s.part)
+		prepared = append(prepared, s)
 	}
 
 	var running errgroup.Group
-	running.SetLimit(lanes)
-	for _, p := range prepared {
-		running.Go(func() error { return r.runPart(p, before, len(prepared) == 1) })
+	busy := make(chan struct{}, lanes)
+	for i, s := range prepared {
+		busy <- struct{}{}
+		if i > 0 && (s.expectedDuration() > r.remaining() || !r.checkTree().equals(built)) {
+			<-busy
+			continue
+		}
+		done = append(done, s)
+		running.Go(func() error {
+			defer func() { <-busy }()
+			return r.runPart(s.part, built, len(prepared) == 1)
+		})
 	}
-	return running.Wait()
+	return done, running.Wait()
 }
 
 // runPart prints the output of a part as it appears if the part runs alone, and otherwise at its end.
 func (r *runner) runPart(p *part, before tree, isAlone bool) error {
 	r.mu.Lock()
 	fmt.Fprintf(r.out, "Part %s, after %.0f s\n", p.Name, time.Since(r.started).Seconds())
+	if before.obstacle != nil && r.tier == longTier {
+		fmt.Fprintf(r.out, "Its result will not be recorded, because %v\n", before.obstacle)
+	}
 	r.mu.Unlock()
 
 	var output bytes.Buffer
@@ -209,6 +225,10 @@ var (
 type tree struct {
 	commit   string
 	obstacle error
+}
+
+func (t tree) equals(other tree) bool {
+	return t.commit == other.commit && (t.obstacle == nil) == (other.obstacle == nil)
 }
 
 func (r *runner) checkTree() tree {

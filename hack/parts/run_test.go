@@ -87,6 +87,9 @@ func (p *project) prepare(part *part, _ io.Writer) error {
 	if p.running.Load() > 0 {
 		p.Errorf("the prerequisites of part %s were built while another part ran", part.Name)
 	}
+	if slices.Contains(part.Needs, "slow") {
+		time.Sleep(10 * time.Minute)
+	}
 	if slices.Contains(part.Needs, "missing") {
 		return errors.New("exit status 2")
 	}
@@ -260,6 +263,36 @@ func TestSharingPartsTakeNoTimeFromMoreUrgentOnes(t *testing.T) {
 		slices.Sort(p.ran)
 		if !slices.Equal(p.ran, []string{"a", "b", "c"}) || !strings.Contains(p.output.String(), "Left for another run: d e\n") {
 			p.Errorf("ran %q, want a with c in the free lane, and then b:\n%s", p.ran, &p.output)
+		}
+	})
+}
+
+func TestBudgetIncludesPrerequisitesOfGroup(t *testing.T) {
+	withProject(t, func(p *project) {
+		p.share("a b c d e")
+		for _, part := range p.parts {
+			part.Needs = []string{"slow"}
+		}
+
+		began := time.Now()
+		p.mustRun(options{budget: 30 * time.Minute})
+		if took := time.Since(began); took != 30*time.Minute || len(p.ran) != 2 {
+			p.Errorf("ran %q in %s, want two parts in 30m", p.ran, took)
+		}
+	})
+}
+
+func TestGroupIsPreparedAgainAfterCommit(t *testing.T) {
+	withProject(t, func(p *project) {
+		p.share("a b c d e")
+		go func() {
+			time.Sleep(time.Minute)
+			p.commit("code.go")
+		}()
+
+		p.mustRun(options{})
+		if got := p.results(); len(got) != 3 || got["e"].Commit != p.git("rev-parse", "HEAD") {
+			p.Errorf("got the results %+v, want those of the three parts that started after the commit", got)
 		}
 	})
 }

@@ -2,7 +2,7 @@
 .PHONY: bench-aws bench-capi bench-fleet bench-dataplane bench-failover bench-tunnel bench-http
 
 # Measure the AWS calls and memory of 200 idle load balancers; takes 10 minutes.
-bench-aws: kube moto helm
+bench-aws: kube moto helm aws-provider
 	go -C providers/aws/test test -tags long -count=1 -timeout 45m -run '^$$' -bench Idle -benchtime 1x .
 
 # Measure failed requests during control plane changes, the time to an endpoint, and scaling to 100 Clusters (needs root).

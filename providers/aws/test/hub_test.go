@@ -3,10 +3,8 @@
 package test
 
 import (
-	"fmt"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"testing/fstest"
 
@@ -23,15 +21,8 @@ import (
 
 const (
 	systemNamespace = "fairlead-aws-system"
-	binary          = "../../../bin/fairlead-aws"
+	binary          = "../../../bin/fairlead-aws" // "make aws-provider" builds it.
 )
-
-var build = sync.OnceValue(func() error {
-	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", binary, "..").CombinedOutput(); err != nil {
-		return fmt.Errorf("building the provider: %w\n%s", err, out)
-	}
-	return nil
-})
 
 func TestMain(m *testing.M) {
 	ctrl.SetLogger(logr.Discard())
@@ -52,7 +43,6 @@ func (c *cloud) fill(manifest string) string {
 // its Deployment.
 func (c *cloud) startProvider(t testing.TB, hub *kubetest.Cluster, args ...string) *testkit.Process {
 	t.Helper()
-	kubetest.Must(t, build())
 	var stderr strings.Builder
 	helm := exec.CommandContext(t.Context(), "../../../bin/helm", "template", "fairlead-aws", "../../../charts/fairlead-aws", "--set=image=test.invalid/aws",
 		"--set=provider.tolerations[0].operator=Exists", "--set=provider.extraArgs={"+strings.Join(append(args, "--health-address=0"), ",")+"}")
