@@ -1,4 +1,5 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
+dashboard: {"commit":"ad4dd6c533aadb062c67554388f4582004a23b34","result":"passed","date":"2027-01-04T15:31:33Z","seconds":43}
 envoy-upgrade: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:52:35Z","seconds":342}
 gateway-versions: {"commit":"24e335e0e624743a5c7e7eafc78d2242b6a04d08","result":"passed","date":"2027-01-04T15:29:05Z","seconds":195}
 integration: {"commit":"3848bd8864cee2c2ea0d9ebdc3e518be24a4287b","result":"passed","date":"2027-01-04T15:29:56Z","seconds":40}
