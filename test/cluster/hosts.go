@@ -49,7 +49,9 @@ func (p *Namespaces) Connect(ctx context.Context, octet int) (netip.Addr, error)
 
 	address := sharedAddress(octet)
 	port := fmt.Sprint("port", octet)
-	const script = `ip link add nodes0 up type veth peer name "$0" netns "$1"; ip address add "$2/24" dev nodes0`
+	// The kernel deletes the link of an earlier network only some time after Close.
+	const script = `ip link delete nodes0 2>/dev/null || true
+		ip link add nodes0 up type veth peer name "$0" netns "$1"; ip address add "$2/24" dev nodes0`
 	out, err := exec.CommandContext(ctx, "sh", "-ec", script, port, p.router.Path(), address.String()).CombinedOutput()
 	if err != nil {
 		return address, fmt.Errorf("connecting to the nodes' subnet: %w: %s", err, out)
