@@ -245,6 +245,7 @@ long:
   covers: [charts, cmd/fairlead/hook.go, internal/install]
 - name: envoy-upgrade
   about: Replacing Envoy under traffic
+  sharesMachine: true
   needs: [cluster-images, openssl, pgrep]
   packages: [test/cluster]
   tests: EnvoyUpgrade
@@ -380,6 +381,7 @@ long:
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
+  sharesMachine: true
   estimatedMinutes: 20
   needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
   packages: [test/capi]
@@ -388,6 +390,7 @@ long:
     examples/cluster-api/recipes, hack/thirdparty/capv]
 - name: capa
   about: Clusters from Cluster API Provider AWS, with an AWS emulator
+  sharesMachine: true
   needs: [cluster-images, kube, capi, capa, aws-provider, moto, conntrack]
   packages: [test/capi]
   tests: ClusterOnAWS
