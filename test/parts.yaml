@@ -6,7 +6,7 @@
 #   function  a function of hack/test.sh that runs instead of the packages
 #   covers    the files and folders whose changes "make test-long SINCE=<commit>" tests with this part
 #
-#   estimatedMinutes  the duration that BUDGET assumes until results.yaml has a pass; the default is 10
+#   estimatedMinutes  the duration that the runner assumes until results.yaml has a pass; the default is 10
 #   sharesMachine     two such parts run at the same time; all others run alone
 #
 # A part of make test-long may share the machine unless it must reach a request rate, or has a time limit below two
@@ -43,6 +43,7 @@ e2e:
   - test/framework/traffic
 - name: http
   about: The HTTP data planes, and the recorded answers of ingress-nginx
+  estimatedMinutes: 2
   sharesMachine: true
   needs: [envoy, nginx, nft, ip, openssl]
   packages: [internal/dataplane/layer7/layer7test, test/recorded]
@@ -56,11 +57,13 @@ e2e:
   packages: [test/announce]
 - name: tunnel
   about: Tenants behind NAT
+  estimatedMinutes: 2
   sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy]
   packages: [test/tunnel]
 - name: soak
   about: The first rounds of one seed of the soak test, and the proxies' probes
+  estimatedMinutes: 4
   sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/soak]
