@@ -6,6 +6,7 @@ conformance-newest: {"commit":"27703745613dc766c2f524d5247d0168eb1c97f2","result
 dashboard: {"commit":"ad4dd6c533aadb062c67554388f4582004a23b34","result":"passed","date":"2027-01-04T15:31:33Z","seconds":43}
 envoy-upgrade: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:52:35Z","seconds":342}
 gateway-versions: {"commit":"24e335e0e624743a5c7e7eafc78d2242b6a04d08","result":"passed","date":"2027-01-04T15:29:05Z","seconds":195}
+guides: {"commit":"53caa92c1917b775fe9039a50aca489354784831","result":"passed","date":"2027-01-04T16:43:56Z","seconds":228}
 haproxy: {"commit":"7692c9649d6876c5554282e453d298033f4290ec","result":"passed","date":"2027-01-04T15:32:37Z","seconds":62}
 http-neighbors: {"commit":"04bfeb7b19a4db873d1a7574e1549677b73d3f46","result":"passed","date":"2027-01-04T15:57:04Z","seconds":160}
 install: {"commit":"fb407dd2f383f8b4895e0633721dfc77a23c5d44","result":"passed","date":"2027-01-04T16:40:01Z","seconds":731}
