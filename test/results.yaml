@@ -9,6 +9,7 @@ gateway-versions: {"commit":"24e335e0e624743a5c7e7eafc78d2242b6a04d08","result":
 guides: {"commit":"53caa92c1917b775fe9039a50aca489354784831","result":"passed","date":"2027-01-04T16:43:56Z","seconds":228}
 haproxy: {"commit":"7692c9649d6876c5554282e453d298033f4290ec","result":"passed","date":"2027-01-04T15:32:37Z","seconds":62}
 http-neighbors: {"commit":"04bfeb7b19a4db873d1a7574e1549677b73d3f46","result":"passed","date":"2027-01-04T15:57:04Z","seconds":160}
+ingress: {"commit":"2209e3bb841f54e1c62722fb29d1f2fc01723826","result":"passed","date":"2027-01-04T16:46:39Z","seconds":152}
 install: {"commit":"fb407dd2f383f8b4895e0633721dfc77a23c5d44","result":"passed","date":"2027-01-04T16:40:01Z","seconds":731}
 integration: {"commit":"3848bd8864cee2c2ea0d9ebdc3e518be24a4287b","result":"passed","date":"2027-01-04T15:29:56Z","seconds":40}
 ipv6: {"commit":"a0f7143c8f298cb6d301bd27e9dbcf0fc6e5fa7c","result":"passed","date":"2027-01-04T15:43:40Z","seconds":71}
