@@ -20,6 +20,7 @@ next-version: {"commit":"fafc5fcc8c4af6f3b2c74102cb61c1800bc35a91","result":"pas
 oldest: {"commit":"8d1b3c41ddd7b5e673e2374380d8fbbf800ed1c6","result":"passed","date":"2027-01-04T16:11:43Z","seconds":253}
 random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
 rollback: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:46:50Z","seconds":313}
+schema: {"commit":"f211983c0938a9bf3d3bc85d1522b48badd1e30a","result":"passed","date":"2027-01-04T16:51:25Z","seconds":70}
 services: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:06:54Z","seconds":713}
 slow-api: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:20:06Z","seconds":786}
 tunnel-conformance: {"commit":"32ffcd0bbe51b4f309bc432cf2e0b0b665a3a0d7","result":"passed","date":"2027-01-04T15:42:26Z","seconds":218}
