@@ -5,6 +5,7 @@ conformance: {"commit":"4973dfde4fd2a5452b5980d0e05c8c072ad196dc","result":"pass
 conformance-experimental: {"commit":"ceaad8c323eeebc950b3d32f124a7b573b2c0693","result":"passed","date":"2027-01-04T15:36:21Z","seconds":216}
 conformance-newest: {"commit":"27703745613dc766c2f524d5247d0168eb1c97f2","result":"passed","date":"2027-01-04T15:38:46Z","seconds":141}
 dashboard: {"commit":"ad4dd6c533aadb062c67554388f4582004a23b34","result":"passed","date":"2027-01-04T15:31:33Z","seconds":43}
+dns: {"commit":"ba59226f084fe4f7126e93d2c329968d3ae922ce","result":"passed","date":"2027-01-04T16:52:19Z","seconds":47}
 envoy-upgrade: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:52:35Z","seconds":342}
 gateway-versions: {"commit":"24e335e0e624743a5c7e7eafc78d2242b6a04d08","result":"passed","date":"2027-01-04T15:29:05Z","seconds":195}
 guides: {"commit":"53caa92c1917b775fe9039a50aca489354784831","result":"passed","date":"2027-01-04T16:43:56Z","seconds":228}
