@@ -26,6 +26,7 @@ rollback: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed"
 schema: {"commit":"f211983c0938a9bf3d3bc85d1522b48badd1e30a","result":"passed","date":"2027-01-04T16:51:25Z","seconds":70}
 services: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:06:54Z","seconds":713}
 slow-api: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T15:20:06Z","seconds":786}
+tunnel-clusters: {"commit":"e44d5beba11cd2339e02742c1b738765740bff88","result":"passed","date":"2027-01-04T17:03:30Z","seconds":288}
 tunnel-conformance: {"commit":"32ffcd0bbe51b4f309bc432cf2e0b0b665a3a0d7","result":"passed","date":"2027-01-04T15:42:26Z","seconds":218}
 upgrade: {"commit":"1cb38f59ff7ef19b9c33414e12e5e4622494c9e0","result":"passed","date":"2027-01-04T14:26:37Z","seconds":358,"lastFailure":"2027-01-04T13:01:19Z"}
 vsphere: {"commit":"bf6cd0cc4850c3671eb87d3a2d51948a2f763c53","result":"failed","date":"2027-01-04T15:54:23Z","seconds":150,"lastFailure":"2027-01-04T15:54:23Z"}
