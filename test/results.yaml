@@ -1,6 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 announce: {"commit":"85a854f0071f0af3aa673a421ff8814e6ebf7769","result":"failed","date":"2027-01-04T16:07:08Z","seconds":595,"lastFailure":"2027-01-04T16:07:08Z"}
 aws: {"commit":"da1c6aa07ef89d8bc6fdd43d234f194b907cc2d8","result":"passed","date":"2027-01-04T16:54:26Z","seconds":125}
+bootstrap: {"commit":"e15b4461dabbd1d8ff1c23d7a84c96a7ea21b466","result":"passed","date":"2027-01-04T17:08:56Z","seconds":322}
 bootstrap-clouds: {"commit":"5737d76c4dabe114e0921e315b89615af193977e","result":"passed","date":"2027-01-04T16:54:49Z","seconds":22}
 capa: {"commit":"0db5b74652e66968fbb009a162a8ceada3b00a13","result":"passed","date":"2027-01-04T15:51:43Z","seconds":478}
 conformance: {"commit":"4973dfde4fd2a5452b5980d0e05c8c072ad196dc","result":"passed","date":"2027-01-04T16:50:14Z","seconds":212}
