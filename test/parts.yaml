@@ -261,6 +261,7 @@ long:
   covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
 - name: power-cut
   about: Serving from the checkpoint while the hub's control plane stays off
+  sharesMachine: true
   needs: [cluster-images]
   packages: [test/cluster]
   tests: PowerCut
@@ -285,6 +286,7 @@ long:
 # Real clusters
 - name: cluster
   about: Services with real kubelets and kube-proxy, and the diagnostics
+  sharesMachine: true
   needs: [cluster-images, conntrack, curl]
   packages: [test/cluster]
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
@@ -341,12 +343,14 @@ long:
   covers: [internal/proxy/announce/layer2, internal/dataplane/host/hostaddr]
 - name: cloud-hub
   about: A hub behind another load balancer
+  sharesMachine: true
   needs: [cluster-images, metallb, haproxy, curl, openssl, pgrep]
   packages: [test/cluster]
   tests: HubBehind
   covers: [internal/manager/controller/externallb, examples/cloud-hub, docs/guides/cloud-hub.md]
 - name: tunnel-clusters
   about: The tunnel guide on clusters behind NAT
+  sharesMachine: true
   needs: [cluster-images, curl]
   packages: [test/cluster]
   tests: TunnelClusters
@@ -418,6 +422,7 @@ long:
   covers: [provider, providers/aws, charts/fairlead-aws]
 - name: bootstrap
   about: fairlead-bootstrap on real nodes
+  sharesMachine: true
   needs: [cluster-images, bootstrap, named, conntrack]
   packages: [test/bootstrap]
   covers: [bootstrap, internal/proxy/apiproxy, examples/bootstrap]
