@@ -5,6 +5,7 @@ bootstrap: {"commit":"e15b4461dabbd1d8ff1c23d7a84c96a7ea21b466","result":"passed
 bootstrap-clouds: {"commit":"5737d76c4dabe114e0921e315b89615af193977e","result":"passed","date":"2027-01-04T16:54:49Z","seconds":22}
 capa: {"commit":"0db5b74652e66968fbb009a162a8ceada3b00a13","result":"passed","date":"2027-01-04T15:51:43Z","seconds":478}
 cloud-hub: {"commit":"40f8e4cf73c5f950b3cb72e1e8efe4d46645abe3","result":"passed","date":"2027-01-04T17:16:32Z","seconds":453}
+cluster: {"commit":"0fbcf2bb6389d83d696562dbb318a9f1b34be7ee","result":"passed","date":"2027-01-04T17:22:09Z","seconds":334}
 conformance: {"commit":"4973dfde4fd2a5452b5980d0e05c8c072ad196dc","result":"passed","date":"2027-01-04T16:50:14Z","seconds":212}
 conformance-experimental: {"commit":"ceaad8c323eeebc950b3d32f124a7b573b2c0693","result":"passed","date":"2027-01-04T15:36:21Z","seconds":216}
 conformance-newest: {"commit":"27703745613dc766c2f524d5247d0168eb1c97f2","result":"passed","date":"2027-01-04T15:38:46Z","seconds":141}
