@@ -25,6 +25,7 @@ neighbors: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed
 next-version: {"commit":"fafc5fcc8c4af6f3b2c74102cb61c1800bc35a91","result":"passed","date":"2027-01-04T14:12:05Z","seconds":160}
 oldest: {"commit":"8d1b3c41ddd7b5e673e2374380d8fbbf800ed1c6","result":"passed","date":"2027-01-04T16:11:43Z","seconds":253}
 power-cut: {"commit":"aeee041d52a40e32814d87fa0ce9696a0b33ff04","result":"passed","date":"2027-01-04T17:24:48Z","seconds":156}
+providers: {"commit":"d5a5b9e127785a0b1425dc70a9d6de9a8812082a","result":"passed","date":"2027-01-04T17:26:52Z","seconds":102}
 random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
 rollback: {"commit":"bfea660d4c5d6bcea74c6413a2b309dbf151854e","result":"passed","date":"2027-01-04T14:46:50Z","seconds":313}
 schema: {"commit":"f211983c0938a9bf3d3bc85d1522b48badd1e30a","result":"passed","date":"2027-01-04T16:51:25Z","seconds":70}
