@@ -49,10 +49,11 @@ func waitForOrigin[T client.Object](w *testEnv, list client.ObjectList, origin, 
 	})
 }
 
-// TestGateway covers what the conformance suite does not.
+// TestGateway covers what the conformance suite does not. No other test in this package may install
+// Gateway API: tests reuse their clusters, and this one needs an agent that started without it.
 func TestGateway(t *testing.T) {
 	w, ctx := newIngressEnv(t), t.Context()
-	w.must(testkit.InstallGatewayAPI(ctx, w.tenant.RESTConfig())) // after the agent has started
+	w.must(testkit.InstallGatewayAPI(ctx, w.tenant.RESTConfig()))
 	w.create("web")
 	const listeners = `{gatewayClassName: fairlead, listeners: [{name: http, protocol: HTTP, port: 80}]}`
 	class, gateway, route := &gwv1.GatewayClass{}, &gwv1.Gateway{}, &gwv1.HTTPRoute{}
@@ -136,6 +137,8 @@ func TestGateway(t *testing.T) {
 	})
 	w.createGatewayObject(gateway, "Gateway", "edge", listeners)
 	waitForLoadBalancer("ports", open)
+
+	w.checkUnknownPolicySettingClosesRoute()
 
 	w.must(w.tenant.api.Delete(ctx, &gwv1.Gateway{ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: "edge"}}))
 	waitForLoadBalancer("no LoadBalancer", func(l *clusterv1.LoadBalancer) bool { return l == nil })

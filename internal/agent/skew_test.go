@@ -11,11 +11,9 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
 // createWithNewerCRD adds the field spec.future to a CRD of the tenant cluster, and creates an object that uses it.
@@ -46,35 +44,37 @@ func forwards(r *v1alpha1.Route) bool {
 
 func isClosed(r *v1alpha1.Route) bool { return r != nil && !forwards(r) }
 
-func TestUnknownSettingsInTenantClusterFailClosed(t *testing.T) {
-	w := newIngressEnv(t)
-	w.must(testkit.InstallGatewayAPI(t.Context(), w.tenant.RESTConfig()))
-	w.create("web")
-	waitForRoute := func(origin, what string, ok func(*v1alpha1.Route) bool) {
-		t.Helper()
-		waitForOrigin(w, &v1alpha1.RouteList{}, origin, what, ok)
-	}
+func (w *testEnv) waitForRouteOf(origin, what string, ok func(*v1alpha1.Route) bool) {
+	w.Helper()
+	waitForOrigin(w, &v1alpha1.RouteList{}, origin, what, ok)
+}
 
+func TestUnknownSettingInClassParametersClosesIngress(t *testing.T) {
+	w := newIngressEnv(t)
+	w.create("web")
 	w.createIngress("shop", "web")
-	waitForRoute("Ingress/shop", "an open Ingress", forwards)
+	w.waitForRouteOf("Ingress/shop", "an open Ingress", forwards)
+
 	parameters := w.createWithNewerCRD("ingressclassparameters.ingress.fairlead.dev",
 		"{apiVersion: ingress.fairlead.dev/v1alpha1, kind: IngressClassParameters, metadata: {name: fairlead}, spec: {future: true}}")
-	waitForRoute("Ingress/shop", "a closed Ingress", isClosed)
+	w.waitForRouteOf("Ingress/shop", "a closed Ingress", isClosed)
 	w.waitForIngressEvent("shop", feedback.ReasonInvalidIngressClass, "lacks the setting spec.future; upgrade the agent")
-	w.removeFutureField(parameters)
-	waitForRoute("Ingress/shop", "an Ingress that is open again", forwards)
 
-	w.createGatewayObject(&gwv1.GatewayClass{}, "GatewayClass", "fairlead", `{controllerName: fairlead.dev/gateway}`)
-	w.createGatewayObject(&gwv1.Gateway{}, "Gateway", "edge", `{gatewayClassName: fairlead, listeners: [{name: http, protocol: HTTP, port: 80}]}`)
-	w.createGatewayObject(&gwv1.HTTPRoute{}, "HTTPRoute", "shop", `{parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}`)
-	waitForRoute("HTTPRoute/shop", "an open route", forwards)
+	w.removeFutureField(parameters)
+	w.waitForRouteOf("Ingress/shop", "an Ingress that is open again", forwards)
+}
+
+// checkUnknownPolicySettingClosesRoute is a step of TestGateway, which provides the HTTPRoute "shop".
+func (w *testEnv) checkUnknownPolicySettingClosesRoute() {
+	w.waitForRouteOf("HTTPRoute/shop", "an open route", forwards)
+
 	policy := w.createWithNewerCRD("routepolicies.gateway.fairlead.dev", fmt.Sprintf(`{apiVersion: gateway.fairlead.dev/v1alpha1, kind: RoutePolicy,
 		metadata: {name: shop, namespace: %s}, spec: {future: true, targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: shop}]}}`, w.namespace))
-	waitForRoute("HTTPRoute/shop", "a closed route", isClosed)
-
+	w.waitForRouteOf("HTTPRoute/shop", "a closed route", isClosed)
 	typed := &policyv1.RoutePolicy{}
 	typed.Namespace, typed.Name = policy.GetNamespace(), policy.GetName()
 	w.waitFor(w.tenant, typed, "the policy to name the agent", func() bool { return strings.Contains(fmt.Sprint(typed.Status), "upgrade the agent") })
+
 	w.removeFutureField(policy)
-	waitForRoute("HTTPRoute/shop", "a route that is open again", forwards)
+	w.waitForRouteOf("HTTPRoute/shop", "a route that is open again", forwards)
 }
