@@ -277,6 +277,8 @@ func (f *fixture) changeSettings(change func(*fakeSettings)) {
 type fakeCluster struct {
 	client.WithWatch
 	store client.WithWatch
+	// updating keeps the source's updates from landing between the two writes of Patch.
+	updating sync.Mutex
 
 	mu        sync.Mutex
 	informers *informertest.FakeInformers
@@ -403,6 +405,8 @@ func setServiceDefaults(s *v1.Service) {
 }
 
 func (c *fakeCluster) Patch(ctx context.Context, o client.Object, patch client.Patch, _ ...client.PatchOption) error {
+	c.updating.Lock()
+	defer c.updating.Unlock()
 	if err := c.store.Patch(ctx, o, patch); err != nil {
 		return err
 	}
@@ -428,6 +432,12 @@ func (c *fakeCluster) updateStatus(ctx context.Context, _ client.Client, _ strin
 	if err := c.admit(o); err != nil {
 		return err
 	}
+	return c.update(ctx, o)
+}
+
+func (c *fakeCluster) update(ctx context.Context, o client.Object) error {
+	c.updating.Lock()
+	defer c.updating.Unlock()
 	if err := c.store.Update(ctx, o); err != nil {
 		return err
 	}
@@ -469,10 +479,7 @@ func (c *fakeCluster) replace(ctx context.Context, current, next client.Object) 
 		next.SetGeneration(current.GetGeneration() + 1)
 	}
 	c.program(next)
-	if err := c.store.Update(ctx, next); err != nil {
-		return err
-	}
-	return c.notifyUpdate(ctx, next)
+	return c.update(ctx, next)
 }
 
 // program gives a hub object the status that it has once the proxies serve it.
