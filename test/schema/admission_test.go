@@ -114,9 +114,14 @@ func testDeletionProtection(t *testing.T, h *hub) {
 	hosts := kubetest.Namespace(v1alpha1.ProxyPodNamespace)
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: hosts.Name, Name: "fairlead-envoy"}}
 	shared := kubetest.Parse(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer,
-		metadata: {namespace: fairlead-system, name: protected, annotations: {fairlead.dev/created-by: helm}}, spec: {ports: [{port: 80}]}}`)
-	h.Ensure(t, hosts, account, shared)
-	protected := []client.Object{namespace, address, shared, kubetest.Namespace(v1alpha1.SystemNamespace), hosts}
+		metadata: {namespace: fairlead-system, name: protected}, spec: {ports: [{port: 80, mode: HTTP}]}}`)
+	secondPool := kubetest.Parse(t, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {namespace: fairlead-hosts, name: internal-proxies},
+		spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: proxy, image: proxy}]}}}}`)
+	pool := &v1alpha1.ProxyPool{ObjectMeta: metav1.ObjectMeta{Name: "protected"}}
+	h.Ensure(t, hosts, account, shared, secondPool, pool)
+	kubetest.Must(t, h.API.Status().Patch(t.Context(), pool, client.RawPatch(types.MergePatchType, []byte(`{"status":{"proxies":1}}`))))
+
+	protected := []client.Object{namespace, address, shared, secondPool, pool, kubetest.Namespace(v1alpha1.SystemNamespace), hosts}
 	for _, name := range []string{"targetgroups.fairlead.dev", "addresses.fairlead.dev", "loadbalancers.cluster.x-k8s.io"} {
 		protected = append(protected, kubetest.Parse(t, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: `+name+`}}`))
 	}
@@ -136,7 +141,9 @@ func testDeletionProtection(t *testing.T, h *hub) {
 	}
 	admin.delete(account, "") // The annotation of its namespace covers it.
 	admin.delete(kubetest.Namespace(h.namespace(t)), "")
-	h.Delete(t, shared)
+	for _, o := range []client.Object{shared, secondPool, pool} {
+		h.Delete(t, o)
+	}
 }
 
 // testManagerConfinement checks what the manager cannot do. The integration tests check that none

@@ -31,7 +31,7 @@ spec:
     - apiGroups: [fairlead.dev]
       apiVersions: ["*"]
       operations: [DELETE]
-      resources: [addresses, addresspools, loadbalancerclasses, tenants]
+      resources: [addresses, addresspools, loadbalancerclasses, proxypools, tenants]
   matchConditions:
   - name: not-exempt
     expression: >-
@@ -71,21 +71,29 @@ spec:
       Fairlead needs this namespace to serve its load balancers. To remove Fairlead, see docs/guides/uninstall.md.
       To delete the namespace anyway, annotate it with fairlead.dev/allow-deletion=true
     reason: Forbidden
-  # The proxies' tokens would not work with a recreated ServiceAccount.
+  # This namespace holds only the proxies, of any pool. Their tokens would not work with a recreated ServiceAccount.
   - expression: >-
       !(variables.resource in ['daemonsets', 'serviceaccounts']) || request.namespace != 'fairlead-hosts' ||
-      !(variables.name in ['fairlead-proxy', 'fairlead-envoy']) || variables.leavesWithNamespace
+      (variables.resource == 'serviceaccounts' && variables.name == 'default') || variables.leavesWithNamespace
     message: >-
       the proxies need this object to serve their load balancers. To remove Fairlead, see docs/guides/uninstall.md.
       To delete the object anyway, annotate it with fairlead.dev/allow-deletion=true
     reason: Forbidden
+  # The Routes of all tenants can attach to the HTTP ports of this namespace. An owner has its own life cycle.
   - expression: >-
-      variables.resource != 'loadbalancers' || request.namespace != 'fairlead-system' || !has(oldObject.metadata.annotations) ||
-      !('fairlead.dev/created-by' in oldObject.metadata.annotations) ||
-      oldObject.metadata.annotations['fairlead.dev/created-by'] != 'helm' || variables.leavesWithNamespace
+      variables.resource != 'loadbalancers' || request.namespace != 'fairlead-system' || has(oldObject.metadata.ownerReferences) ||
+      !has(oldObject.spec.ports) || !oldObject.spec.ports.exists(p, has(p.mode) && p.mode in ['HTTP', 'HTTPS']) ||
+      variables.leavesWithNamespace
     message: >-
       this LoadBalancer has the address of the tenants' Ingresses. To remove Fairlead, see docs/guides/uninstall.md.
       To delete the LoadBalancer anyway, annotate it with fairlead.dev/allow-deletion=true
+    reason: Forbidden
+  # Proxies that cannot reach the hub count too, because they would apply the deletion later.
+  - expression: >-
+      variables.resource != 'proxypools' || !has(oldObject.status) || !has(oldObject.status.proxies) || oldObject.status.proxies == 0
+    message: >-
+      this ProxyPool has proxies, which would withdraw their BGP routes and forget its interfaces. Edit its spec instead, or remove the proxies first.
+      To delete the pool anyway, annotate it with fairlead.dev/allow-deletion=true
     reason: Forbidden
   # The finalizers of the next three kinds keep the traffic, but leave the object terminating for good.
   - expression: >-
