@@ -214,10 +214,13 @@ func (c *check) decide(ctx context.Context) Decision {
 
 	external := c.askAuthenticator(ctx)
 	refused := external.Status == http.StatusUnauthorized || external.Status == http.StatusForbidden
-	if p.Any && refused {
-		return basic // The client can still send a password.
+	switch {
+	case !p.Any || !refused:
+		return external
+	case basic.Status == http.StatusUnauthorized && p.External.SignInURL != "":
+		return c.redirectToSignIn(http.Header{}) // As in ingress-nginx, that page replaces the password prompt too.
 	}
-	return external
+	return basic // The client can still send a password.
 }
 
 // fail denies a request that could not be checked.

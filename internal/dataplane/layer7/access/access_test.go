@@ -172,6 +172,21 @@ func TestChecksAreCombined(t *testing.T) {
 	}
 }
 
+func TestSignInPageReplacesPasswordPromptWithSatisfyAny(t *testing.T) {
+	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		f := newFixture(t)
+		f.serve(lb.Backend{}, answer(status))
+		policy := f.passwords(blue, "ann:{PLAIN}secret")
+		policy.External = &lb.ExternalAuth{Backend: authBackend, SignInURL: "https://login.test/"}
+		policy.Any = true
+
+		decision := f.decide(policy, newRequest())
+		f.equal("status", decision.Status, http.StatusFound)
+		f.equal("location", decision.ResponseHeader.Get("Location"), "https://login.test/")
+		f.equal("with the password", f.decide(policy, login("ann", "secret")).Allowed(), true)
+	}
+}
+
 func TestEmptyPolicyDenies(t *testing.T) {
 	f := newFixture(t)
 	f.equal("status", f.decide(Policy{Tenant: blue}, newRequest()).Status, http.StatusForbidden)

@@ -97,12 +97,7 @@ func (c *check) interpret(response *http.Response, body string) Decision {
 		decision.SetHeaders = copiedHeaders(auth, response.Header)
 
 	case status == http.StatusUnauthorized && auth.SignInURL != "":
-		location, err := c.expand(auth.SignInURL)
-		if err != nil {
-			return c.fail(http.StatusInternalServerError, err)
-		}
-		decision.Status = http.StatusFound
-		decision.ResponseHeader.Set("Location", location)
+		return c.redirectToSignIn(decision.ResponseHeader)
 
 	case auth.Forward && status > http.StatusOK && status < 600:
 		removeConnectionHeaders(response.Header)
@@ -115,6 +110,16 @@ func (c *check) interpret(response *http.Response, body string) Decision {
 		return c.fail(http.StatusInternalServerError, fmt.Errorf("the authenticator answered with status %d", status))
 	}
 	return decision
+}
+
+// redirectToSignIn returns a redirect that also has the given headers, which it modifies.
+func (c *check) redirectToSignIn(header http.Header) Decision {
+	location, err := c.expand(c.policy.External.SignInURL)
+	if err != nil {
+		return c.fail(http.StatusInternalServerError, err)
+	}
+	header.Set("Location", location)
+	return Decision{Status: http.StatusFound, ResponseHeader: header}
 }
 
 // copiedHeaders returns the headers of an authenticator's response that the backend gets.
