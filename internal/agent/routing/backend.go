@@ -1,9 +1,11 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -126,10 +128,8 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	targets.Pods = PodState(s, slices.Concat(podtargets.SelectorSlices(s, endpoints), verified.Slices))
 	targets.Backend.Selector = nodetargets.Labels()
 	targets.Backend.NodePort = true
-	// With the policy Local, the Service's own node port works only on some Nodes. It also forwards to
-	// refused endpoints.
-	isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
-	if request.Port.NodePort == 0 || isLocal || len(verified.Refused) > 0 {
+	// The Service's own node port would also forward to refused endpoints.
+	if request.Port.NodePort == 0 || prefersSomePods(s) || len(verified.Refused) > 0 {
 		companion := r.useCompanion(ctx, &targets, request, verified.Slices)
 		if len(s.Spec.Selector) == 0 {
 			endpoints = verified.Slices // The companion has no others.
@@ -143,6 +143,17 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	targets.Backend.Port = request.Port.NodePort
 	targets.NodePort = podtargets.NewNodePort(s, request.Port, endpoints)
 	return targets, nil
+}
+
+// prefersSomePods reports whether the node ports of s do not spread connections over all of its Pods. The settings that
+// cause this are meant for other clients. Each proxy uses only a few Nodes and has one address, so most Pods would get
+// no requests.
+func prefersSomePods(s *v1.Service) bool {
+	topology := cmp.Or(s.Annotations[v1.DeprecatedAnnotationTopologyAwareHints], s.Annotations[v1.AnnotationTopologyMode])
+	return s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal ||
+		s.Spec.SessionAffinity == v1.ServiceAffinityClientIP ||
+		s.Spec.TrafficDistribution != nil ||
+		strings.EqualFold(topology, "auto")
 }
 
 // PodState returns the state of the Pods in the EndpointSlices that proxies may use.

@@ -85,11 +85,20 @@ func desiredSlices(companion *v1.Service, originals []discoveryv1.EndpointSlice)
 				OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: companion.Name, UID: companion.UID}},
 			},
 			AddressType: original.AddressType,
-			Endpoints:   original.Endpoints,
+			Endpoints:   withoutHints(original.Endpoints),
 			Ports:       []discoveryv1.EndpointPort{original.Ports[i]},
 		})
 	}
 	return copies
+}
+
+// withoutHints returns a shallow copy of endpoints with which kube-proxy prefers no zone or Node.
+func withoutHints(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
+	endpoints = slices.Clone(endpoints)
+	for i := range endpoints {
+		endpoints[i].Hints = nil
+	}
+	return endpoints
 }
 
 // writeSlice creates or updates a copy. current may be nil. Both arguments share memory with the cache.
