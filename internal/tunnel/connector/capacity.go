@@ -166,3 +166,10 @@ func (t *connectionTable) overBudget(budget int, measure func(*relay) int) (lose
 	}
 	return losers
 }
+
+// all returns the established connections.
+func (t *connectionTable) all() []*relay {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.entries))
+}

@@ -29,6 +29,7 @@ import (
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
+	"fairlead.dev/fairlead/internal/util/deadpeer"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
@@ -170,16 +171,20 @@ func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
 // SetTargets replaces the targets. The caller must not modify them afterward.
 func (c *Connector) SetTargets(targets tunnel.Targets) { c.targets.set(targets) }
 
-// Run keeps the tunnels to the proxies working, expires idle UDP flows, and limits the memory of TCP sockets.
-// When ctx ends, it resets the remaining connections.
+// Run keeps the tunnels to the proxies working, expires idle UDP flows and dead connections, and limits the memory of
+// TCP sockets. When ctx ends, it resets the remaining connections.
 func (c *Connector) Run(ctx context.Context) error {
 	defer c.stop()
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
+	poll := time.NewTicker(deadpeer.PollInterval)
+	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-poll.C:
+			c.tcp.abortSilent()
 		case <-c.wakeup:
 		case <-c.device.Handshakes:
 		case now := <-ticker.C:

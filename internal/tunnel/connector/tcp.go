@@ -20,6 +20,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/deadpeer"
 )
 
 const (
@@ -36,10 +37,11 @@ const (
 
 	dialTimeout      = 5 * time.Second
 	handshakeTimeout = 5 * time.Second
-	keepaliveCount   = 4
-	keepaliveRetry   = 15 * time.Second
-	targetKeepalive  = time.Minute
-	clientKeepalive  = 5 * time.Minute
+
+	// These keepalives find the connections that a proxy has forgotten.
+	clientKeepalive = 5 * time.Minute
+	keepaliveRetry  = 15 * time.Second
+	keepaliveCount  = 4
 )
 
 // gate counts the unfinished handshakes of one target.
@@ -236,6 +238,18 @@ func (f *tcpForwarder) limitSocketMemory(budget int) {
 	}
 }
 
+// abortSilent aborts the connections to targets that have vanished while data was on its way.
+func (f *tcpForwarder) abortSilent() {
+	for _, r := range f.established.all() {
+		var info *unix.TCPInfo
+		var err error
+		isOpen := r.socket.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) == nil
+		if isOpen && err == nil && deadpeer.IsSilent(info) {
+			r.abort()
+		}
+	}
+}
+
 // abandon resets a connection from dial that no relay uses.
 func (f *tcpForwarder) abandon(conn *net.TCPConn) {
 	reset(conn)
@@ -327,9 +341,15 @@ func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
 func dialTCP(ctx context.Context, target netip.AddrPort) (*net.TCPConn, error) {
 	const attempts, firstPort = 16, 1024
 	dialer := net.Dialer{
-		Timeout:         dialTimeout,
-		Control:         setSocketOptions,
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: targetKeepalive, Interval: keepaliveRetry, Count: keepaliveCount},
+		Timeout: dialTimeout,
+		Control: setSocketOptions,
+		// The connector answers the keepalives of the proxies, so only it can notice a target that has vanished.
+		KeepAliveConfig: net.KeepAliveConfig{
+			Enable:   true,
+			Idle:     deadpeer.KeepaliveIdle,
+			Interval: deadpeer.KeepaliveInterval,
+			Count:    deadpeer.KeepaliveProbes,
+		},
 	}
 	for attempt := 1; ; attempt++ {
 		dialer.LocalAddr = &net.TCPAddr{Port: firstPort + rand.N(1<<16-firstPort)}
