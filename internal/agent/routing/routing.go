@@ -50,13 +50,26 @@ func CopySecret(name, origin string, secret *v1.Secret, current *v1alpha1.RouteC
 	// Parsing an RSA key is too slow to repeat in every reconcile.
 	if current == nil || current.Spec != spec {
 		if _, err := lb.ParseCertificate([]byte(spec.Certificate), []byte(spec.PrivateKey)); err != nil {
-			return nil, fmt.Errorf("is invalid (%w); put a PEM certificate in tls.crt and its key in tls.key", err)
+			return nil, fmt.Errorf("is invalid (%w); put a valid PEM chain in tls.crt and its key in tls.key", err)
 		}
 	}
+	return newCopy(name, origin, spec), nil
+}
+
+// PreviousCopy returns the RouteCertificate to keep while its Secret is invalid, or nil if current, which may be nil,
+// is not a certificate from that origin.
+func PreviousCopy(current *v1alpha1.RouteCertificate, origin string) *v1alpha1.RouteCertificate {
+	if current == nil || syncer.OriginOf(current) != origin || current.Spec.Certificate == "" {
+		return nil
+	}
+	return newCopy(current.Name, origin, current.Spec)
+}
+
+func newCopy(name, origin string, spec v1alpha1.RouteCertificateSpec) *v1alpha1.RouteCertificate {
 	return &v1alpha1.RouteCertificate{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationOrigin: origin}},
 		Spec:       spec,
-	}, nil
+	}
 }
 
 // WaitsForProxies reports whether a proxy may not have applied a Route yet.

@@ -1,28 +1,198 @@
 package lb
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/rsa"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"encoding/pem"
 	"errors"
+	"fmt"
+	"slices"
+	"time"
 )
 
-// ParseCertificate checks that a chain and key belong together, and that every data plane supports
-// the key.
+const (
+	// maxRSABits is the largest key that Envoy's TLS library loads.
+	maxRSABits = 16384
+	// maxRenewalMargin limits how long before its expiry a certificate is reported.
+	maxRenewalMargin = 14 * 24 * time.Hour
+)
+
+// ParseCertificate is the only check of a chain and its key, which are in PEM format. Every data plane can use what it
+// accepts, in the form that EncodeCertificate returns. Those who store a certificate call it first, and keep the
+// previous one after an error. The error names the faulty part, and contains no key material.
 func ParseCertificate(chain, key []byte) (*tls.Certificate, error) {
+	if err := checkChain(chain); err != nil {
+		return nil, err
+	}
 	c, err := tls.X509KeyPair(chain, key)
 	if err != nil {
 		return nil, err
 	}
-	switch k := c.PrivateKey.(type) {
-	case *rsa.PrivateKey:
-		if k.N.BitLen() >= 2048 {
-			return &c, nil
+
+	if !isSupportedKey(c.PrivateKey) {
+		return nil, errors.New("the key must be RSA with 2048 to 16384 bits and two primes, or ECDSA with at least 256 bits")
+	}
+	if err := checkLeaf(c.Leaf); err != nil {
+		return nil, fmt.Errorf("the first certificate %w", err)
+	}
+	return &c, nil
+}
+
+// checkChain returns an error for a damaged certificate, which tls.X509KeyPair would silently omit or not parse.
+func checkChain(chain []byte) error {
+	// A block can lose either of its boundaries. Without a newline between two blocks, both are lost.
+	begin, end := []byte("BEGIN CERTIFICATE-"), []byte("END CERTIFICATE-")
+
+	for number := 1; ; {
+		block, rest := pem.Decode(chain)
+		consumed := chain[:len(chain)-len(rest)]
+		if block == nil {
+			consumed = chain
 		}
+
+		isCertificate := block != nil && block.Type == "CERTIFICATE"
+		boundaries := bytes.Count(consumed, begin) + bytes.Count(consumed, end)
+		switch {
+		case isCertificate && boundaries > 2, !isCertificate && boundaries > 0:
+			return fmt.Errorf("certificate %d of the chain is not valid PEM, for example because a newline is missing after its END line", number)
+		case block == nil:
+			return nil
+		case isCertificate:
+			if err := checkEncoding(block.Bytes); err != nil {
+				return fmt.Errorf("certificate %d of the chain is damaged: %w", number, err)
+			}
+			number++
+		}
+		chain = rest
+	}
+}
+
+// certificateLayout has the fields of RFC 5280, section 4.1.
+type certificateLayout struct {
+	Signed struct {
+		Version    int `asn1:"optional,explicit,default:0,tag:0"`
+		Serial     asn1.RawValue
+		Algorithm  pkix.AlgorithmIdentifier
+		Issuer     []attributeSET
+		Validity   struct{ NotBefore, NotAfter asn1.RawValue }
+		Subject    []attributeSET
+		PublicKey  publicKeyLayout
+		IssuerID   asn1.BitString    `asn1:"optional,tag:1"`
+		SubjectID  asn1.BitString    `asn1:"optional,tag:2"`
+		Extensions [][]asn1.RawValue `asn1:"optional,explicit,tag:3"`
+	}
+	Algorithm pkix.AlgorithmIdentifier
+	Signature asn1.BitString
+}
+
+type publicKeyLayout struct {
+	Algorithm pkix.AlgorithmIdentifier
+	Key       asn1.BitString
+}
+
+// attributeSET needs that suffix to be encoded as a set.
+type attributeSET []struct {
+	Type  asn1.ObjectIdentifier
+	Value asn1.RawValue
+}
+
+// checkEncoding parses a certificate. Go ignores data after the last field of each structure, but Envoy refuses it.
+func checkEncoding(der []byte) error {
+	parsed, err := x509.ParseCertificate(der)
+	if err != nil {
+		return err
+	}
+	var layout certificateLayout
+	if _, err := asn1.Unmarshal(der, &layout); err != nil {
+		return err
+	}
+
+	hasExtraField := func(extension []asn1.RawValue) bool {
+		return len(extension) > 3 || len(extension) == 3 && extension[1].Tag != asn1.TagBoolean
+	}
+	extensions := layout.Signed.Extensions
+	known, err := asn1.Marshal(layout)
+	if err != nil || len(known) != len(der) || len(extensions) != len(parsed.Extensions) || slices.ContainsFunc(extensions, hasExtraField) {
+		return errors.New("it has data outside its fields")
+	}
+	return nil
+}
+
+func isSupportedKey(key any) bool {
+	switch k := key.(type) {
+	case *rsa.PrivateKey:
+		return k.N.BitLen() >= 2048 && k.N.BitLen() <= maxRSABits && len(k.Primes) == 2
 	case *ecdsa.PrivateKey:
-		if k.Params().BitSize >= 256 {
-			return &c, nil
+		return k.Params().BitSize >= 256
+	}
+	return false
+}
+
+// checkLeaf returns why Envoy would refuse a valid certificate. The error completes a sentence about it.
+func checkLeaf(leaf *x509.Certificate) error {
+	if leaf.Subject.CommonName == "" && len(leaf.DNSNames)+len(leaf.IPAddresses)+len(leaf.URIs) == 0 {
+		return errors.New("has neither a common name nor a DNS name, IP address or URI")
+	}
+	commonName := asn1.ObjectIdentifier{2, 5, 4, 3}
+	for _, attribute := range leaf.Subject.Names {
+		if attribute.Type.Equal(commonName) && attribute.Value == "" {
+			return errors.New("has an empty common name")
 		}
 	}
-	return nil, errors.New("the key must be RSA with at least 2048 bits, or ECDSA with at least 256")
+
+	tlsFeature, keyUsage := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 24}, asn1.ObjectIdentifier{2, 5, 29, 15}
+	altName := asn1.ObjectIdentifier{2, 5, 29, 17}
+	cannotSign := leaf.PublicKeyAlgorithm == x509.ECDSA && leaf.KeyUsage&x509.KeyUsageDigitalSignature == 0
+	for _, extension := range leaf.Extensions {
+		switch {
+		case extension.Id.Equal(tlsFeature):
+			return errors.New("requires OCSP stapling")
+		case extension.Id.Equal(keyUsage) && cannotSign:
+			return errors.New("has an ECDSA key without the key usage digitalSignature")
+		case extension.Id.Equal(altName) && !areValidAltNames(extension.Value):
+			return errors.New("has a damaged subject alternative name")
+		}
+	}
+	return nil
+}
+
+// areValidAltNames checks the types of the names in that extension. Go skips an unknown one, but Envoy then ignores all.
+func areValidAltNames(der []byte) bool {
+	// These are the tags of RFC 5280, section 4.2.1.6, with whether each is a structure.
+	isCompound := []bool{true, false, false, true, true, true, false, false, false}
+
+	var names []asn1.RawValue
+	if rest, err := asn1.Unmarshal(der, &names); err != nil || len(rest) > 0 {
+		return false
+	}
+	for _, name := range names {
+		if name.Class != asn1.ClassContextSpecific || name.Tag >= len(isCompound) || name.IsCompound != isCompound[name.Tag] {
+			return false
+		}
+		if _, err := asn1.Unmarshal(name.Bytes, &asn1.RawValue{}); name.IsCompound && err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// EncodeCertificate returns a result of ParseCertificate in PEM format. Unlike the original text, this has nothing that
+// another parser could read differently, such as comments, headers or further blocks.
+func EncodeCertificate(c *tls.Certificate) (chain, key []byte) {
+	for _, der := range c.Certificate {
+		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	}
+	der, _ := x509.MarshalPKCS8PrivateKey(c.PrivateKey) // It supports every key that can be parsed.
+	return chain, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+}
+
+// RenewalDeadline returns when a certificate's owner must be warned: 14 days before it expires, or when a sixth of its
+// lifetime remains, if that is later. Automatic renewals normally happen when a third remains.
+func RenewalDeadline(leaf *x509.Certificate) time.Time {
+	return leaf.NotAfter.Add(-min(leaf.NotAfter.Sub(leaf.NotBefore)/6, maxRenewalMargin))
 }

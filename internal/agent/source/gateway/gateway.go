@@ -51,7 +51,7 @@ type gateway struct {
 	classRequest *lbclass.Request
 	// loadBalancer has no class and no ports yet.
 	loadBalancer clusterv1.LoadBalancerSpec
-	// clientCertificate names the RouteCertificate for backends. unresolved says why there is none.
+	// clientCertificate names the RouteCertificate for backends. unresolved says why its Secret is unusable.
 	clientCertificate string
 	unresolved        *diagnostic.Problem
 	// warning describes a setting that is ignored. unusableAddress concerns the requested addresses.

@@ -266,6 +266,27 @@ func TestGatewayHasAddressBeforeCertificateIsIssued(t *testing.T) {
 	})
 }
 
+func TestDamagedRenewalKeepsWorkingCertificate(t *testing.T) {
+	run(t, func(f *fixture) {
+		s, secret := newShop(f), &v1.Secret{}
+		s.create(secret, "tls", certificateFields(0))
+		s.patch(s.gateway, `spec: {listeners: [`+httpsListener+`]}`)
+		working := string(secret.Data[v1.TLSCertKey])
+
+		s.patch(secret, `data: {tls.crt: "`+secretValue(working+strings.TrimSpace(working)+working)+`"}`)
+		s.advance(collectionTime)
+
+		s.expectGateway("Programmed", "True/Programmed")
+		s.expectCondition(s.gateway.Status.Listeners[0].Conditions, "ResolvedRefs", "False/InvalidCertificateRef",
+			[]string{"previous certificate", "certificate 2 of the chain"})
+		copies := s.list(s.hub, &v1alpha1.RouteCertificateList{})
+		used := s.hubRoute("Gateway/shop/edge").Spec.Listeners[0].Certificates
+		if len(copies) != 1 || len(used) != 1 || copies[0].(*v1alpha1.RouteCertificate).Spec.Certificate != working {
+			s.Errorf("the listener uses %v, and the hub has %d copies; want the working one", used, len(copies))
+		}
+	})
+}
+
 func TestListenerReportsCertificatesBeyondTheLimit(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)

@@ -58,9 +58,8 @@ func (m *model) setServerCertificates(l *listener, refs []gwv1.SecretObjectRefer
 
 	for _, ref := range refs {
 		name, problem := m.addCertificate(l.parent, ref, reason)
-		if problem != nil {
-			l.unresolved = firstProblem(l.unresolved, problem)
-		} else if !slices.Contains(l.declared.Certificates, name) {
+		l.unresolved = firstProblem(l.unresolved, problem)
+		if name != "" && !slices.Contains(l.declared.Certificates, name) {
 			l.declared.Certificates = append(l.declared.Certificates, name)
 		}
 	}
@@ -102,8 +101,8 @@ func (g *gateway) clientValidation(port int32) *gwv1.FrontendTLSValidation {
 	return g.spec.TLS.Frontend.Default.Validation
 }
 
-// addCertificate adds a copy of a Secret to the model and returns its name. reason is for an unusable
-// Secret.
+// addCertificate adds a copy of a Secret to the model and returns its name, or "". reason is for an unusable Secret.
+// If a Secret has become invalid, the result has both the problem and the name of the hub's previous copy.
 func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, reason string) (string, *diagnostic.Problem) {
 	if ptr.Deref(ref.Group, "") != "" || ptr.Deref(ref.Kind, kindSecret) != kindSecret {
 		return "", problemf(reason, "the certificate %s is not a Secret; refer to a Secret of type kubernetes.io/tls", ref.Name)
@@ -114,14 +113,25 @@ func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, rea
 	}
 
 	name := hubname.Unique(to.key.Name, originSecret, to.key.Namespace)
+	origin := routing.OriginOf(originSecret, to.key)
+	var previous *v1alpha1.RouteCertificate
 	err := m.copySecret(to.key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
-		return routing.CopySecret(name, routing.OriginOf(originSecret, to.key), secret, m.hub.certificates[name])
+		if secret != nil {
+			previous = routing.PreviousCopy(m.hub.certificates[name], origin)
+		}
+		return routing.CopySecret(name, origin, secret, m.hub.certificates[name])
 	})
-	if err != nil {
+
+	switch {
+	case err == nil:
+		m.useCertificate(nil, name)
+		return name, nil
+	case previous == nil:
 		return "", problemf(reason, "Secret %s %v", to.key, err)
 	}
+	m.certificates[name] = previous
 	m.useCertificate(nil, name)
-	return name, nil
+	return name, problemf(reason, "the previous certificate stays in use because Secret %s %v", to.key, err)
 }
 
 // caBundle returns the certificates of the valid references, and the problem of the first invalid one.

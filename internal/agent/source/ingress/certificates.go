@@ -64,7 +64,7 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		if err != nil {
 			return "", err
 		}
-		if previous != nil && syncer.OriginOf(previous) == origin && previous.Spec.Certificate != "" {
+		if routing.PreviousCopy(previous, origin) != nil {
 			b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", shown, invalid)
 			return candidate, nil
 		}

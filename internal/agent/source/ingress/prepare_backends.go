@@ -57,10 +57,15 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepare
 	if err != nil {
 		return err
 	}
-	desired, invalid := routing.CopySecret(name, routing.OriginOf(kindSecret, key), secret, current)
+	origin := routing.OriginOf(kindSecret, key)
+	desired, invalid := routing.CopySecret(name, origin, secret, current)
 	if invalid != nil {
-		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
-		return nil
+		desired = routing.PreviousCopy(current, origin)
+		if desired == nil {
+			p.Refusals[annotation] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
+			return nil
+		}
+		b.problems.Add(feedback.ReasonInvalidCertificate, "The backends get the previous client certificate because Secret %s %v", key.Name, invalid)
 	}
 	p.BackendTLS.ClientCertificate = name
 	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})

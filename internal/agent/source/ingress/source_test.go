@@ -3,7 +3,9 @@ package ingress_test
 import (
 	"crypto"
 	"log/slog"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -462,6 +464,65 @@ func TestCertificateIsRotatedAndOutlivesItsSecret(t *testing.T) {
 			f.Errorf("the Route uses the certificate %q, want %q", got, copied.Name)
 		}
 	})
+}
+
+func TestDamagedRenewalKeepsWorkingCertificates(t *testing.T) {
+	run(t, func(f *fixture) {
+		ing, secret := withTLS(newIngress("cart", "/")), f.newSecret()
+		working := string(secret.Data[v1.TLSCertKey])
+		ing.Annotations[nginx+"backend-protocol"] = "HTTPS"
+		ing.Annotations[nginx+"proxy-ssl-secret"] = secret.Name
+		ing.Annotations[nginx+"proxy-ssl-verify"] = "on"
+		ing.Annotations[nginx+"proxy-ssl-name"] = shopHost
+		secret.Data["ca.crt"] = []byte(working)
+		f.create(newService("web", 80), secret, ing)
+		f.start()
+
+		maps.Copy(secret.Data, f.newSecret().Data)
+		secret.Data[v1.TLSCertKey] = append(secret.Data[v1.TLSCertKey], strings.TrimSpace(working)+working...)
+		f.must(f.tenant.Update(f.Context(), secret))
+		f.advance(time.Minute)
+
+		f.wantWarning(ing, feedback.ReasonInvalidCertificate, "certificate 2 of the chain")
+		inHub := map[string]string{}
+		for _, c := range syncertest.All[*v1alpha1.RouteCertificate](f.hub) {
+			inHub[c.Name] = c.Spec.Certificate
+		}
+		spec := f.route(ing).Spec
+		if inHub[spec.VirtualHosts[0].Certificate] != working {
+			f.Error("the host has lost its working certificate")
+		}
+		if len(spec.Backends) == 0 || inHub[spec.Backends[0].TLS.ClientCertificate] != working {
+			f.Error("the backend has lost its working client certificate")
+		}
+	})
+}
+
+func TestNodePortThatPrefersSomePodsIsNotUsed(t *testing.T) {
+	const ownPort, companionPort = 31000, 30080
+	for name, c := range map[string]struct {
+		settings string
+		want     int32
+	}{
+		"no preference":        {`{}`, ownPort},
+		"session affinity":     {`spec: {sessionAffinity: ClientIP}`, companionPort},
+		"local traffic":        {`spec: {externalTrafficPolicy: Local}`, companionPort},
+		"traffic distribution": {`spec: {trafficDistribution: PreferSameZone}`, companionPort},
+		"topology mode":        {`metadata: {annotations: {service.kubernetes.io/topology-mode: Auto}}`, companionPort},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(f *fixture) {
+				ing, service := newIngress("cart", "/"), newService("web", 80)
+				service.Spec.Type, service.Spec.Ports[0].NodePort = v1.ServiceTypeNodePort, ownPort
+				f.create(service, ing)
+				f.start()
+
+				f.patch(service, c.settings)
+				f.advance(time.Minute)
+				f.wantPorts(ing, c.want)
+			})
+		})
+	}
 }
 
 func TestMissingSecretIsNotReplacedByCertificateOfAnotherOrigin(t *testing.T) {
