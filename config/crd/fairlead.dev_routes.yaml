@@ -415,6 +415,11 @@ spec:
                         items:
                           description: Header is an HTTP header.
                           properties:
+                            inherited:
+                              description: |-
+                                inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                would otherwise exceed its budget.
+                              type: boolean
                             name:
                               description: name is the name of the header, in any
                                 case.
@@ -457,6 +462,11 @@ spec:
                         items:
                           description: Header is an HTTP header.
                           properties:
+                            inherited:
+                              description: |-
+                                inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                would otherwise exceed its budget.
+                              type: boolean
                             name:
                               description: name is the name of the header, in any
                                 case.
@@ -494,6 +504,11 @@ spec:
                         items:
                           description: Header is an HTTP header.
                           properties:
+                            inherited:
+                              description: |-
+                                inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                would otherwise exceed its budget.
+                              type: boolean
                             name:
                               description: name is the name of the header, in any
                                 case.
@@ -536,6 +551,11 @@ spec:
                         items:
                           description: Header is an HTTP header.
                           properties:
+                            inherited:
+                              description: |-
+                                inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                would otherwise exceed its budget.
+                              type: boolean
                             name:
                               description: name is the name of the header, in any
                                 case.
@@ -646,6 +666,11 @@ spec:
                       maxItems: 16
                       type: array
                       x-kubernetes-list-type: set
+                    inherited:
+                      description: |-
+                        inherited marks hostnames that the source of another Route has asked for. They are served only while such
+                        a Route is, and only if the budget allows it.
+                      type: boolean
                     listener:
                       description: |-
                         listener restricts the virtual host to one listener. Without it, the virtual host applies to all
@@ -703,6 +728,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -746,6 +776,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -785,6 +820,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -828,6 +868,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -871,6 +916,16 @@ spec:
                       maxItems: 16
                       type: array
                       x-kubernetes-list-type: atomic
+                    pathsAreExpressions:
+                      description: |-
+                        pathsAreExpressions changes the paths that have amongExpressions, in all Routes for the hostnames and for
+                        aliasOf. This Route is refused if the result exceeds the budget.
+                      type: boolean
+                    rejected:
+                      description: |-
+                        rejected marks a virtual host whose source is not served, and which must not allow further requests. It
+                        activates no inherited hostnames, and its pathsAreExpressions only extends the rules that restrict access.
+                      type: boolean
                     rules:
                       description: rules lists the routing rules.
                       items:
@@ -972,14 +1027,15 @@ spec:
                             type: object
                           bufferBody:
                             description: |-
-                              bufferBody holds back a POST, PUT or PATCH request without a Content-Length until its body is complete, and
-                              then adds that header. A body of more than 2 MiB is streamed, and so are all bodies for HTTP/2 backends.
+                              bufferBody holds back a request without a Content-Length until its body is complete, and then adds that
+                              header. It needs a maxBodyBytes of at most 2 MiB, and does not apply to upgrades or HTTP/2 backends.
                               Only Envoy buffers; other data planes ignore this field.
                             type: boolean
                           canary:
                             description: |-
                               canary marks a rule that only diverts requests from another rule with the same path and the same
-                              access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests.
+                              access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests. It is
+                              also omitted while that rule is missing or stricter.
                             type: boolean
                           clientAuth:
                             description: |-
@@ -1147,6 +1203,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1253,6 +1314,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1295,6 +1361,11 @@ spec:
                                 - GRPC
                                 type: string
                             type: object
+                          grpcWeb:
+                            description: grpcWeb translates gRPC-Web calls to gRPC.
+                              Only Envoy translates; other data planes ignore this
+                              field.
+                            type: boolean
                           headers:
                             description: headers must all match.
                             items:
@@ -1386,6 +1457,21 @@ spec:
                               path selects requests by their path. A rule without it gets the requests that no other rule
                               matches.
                             properties:
+                              amongExpressions:
+                                description: |-
+                                  amongExpressions says how an Exact or Prefix path matches while a Route sets pathsAreExpressions for its
+                                  host. tieBreaker must be the path as written in its source. It and rank then apply only during that time.
+                                enum:
+                                - Expression
+                                - Literal
+                                type: string
+                              onlyAmong:
+                                description: onlyAmong omits the rule while the paths
+                                  of its host have the other style.
+                                enum:
+                                - PlainPaths
+                                - Expressions
+                                type: string
                               rank:
                                 description: |-
                                   rank orders the paths: the highest is tried first, but an Exact path precedes all ranks below 4096.
@@ -1419,6 +1505,11 @@ spec:
                                 maxLength: 1024
                                 minLength: 1
                                 type: string
+                              wasExact:
+                                description: |-
+                                  wasExact marks an expression that was written as an Exact path. A Prefix path with the same tieBreaker
+                                  leaves it the requests that do not continue with a slash.
+                                type: boolean
                             required:
                             - type
                             - value
@@ -1498,6 +1589,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1541,6 +1637,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1603,6 +1704,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1646,6 +1752,11 @@ spec:
                                 items:
                                   description: Header is an HTTP header.
                                   properties:
+                                    inherited:
+                                      description: |-
+                                        inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                        would otherwise exceed its budget.
+                                      type: boolean
                                     name:
                                       description: name is the name of the header,
                                         in any case.
@@ -1812,6 +1923,11 @@ spec:
                                       items:
                                         description: Header is an HTTP header.
                                         properties:
+                                          inherited:
+                                            description: |-
+                                              inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                              would otherwise exceed its budget.
+                                            type: boolean
                                           name:
                                             description: name is the name of the header,
                                               in any case.
@@ -1856,6 +1972,11 @@ spec:
                                       items:
                                         description: Header is an HTTP header.
                                         properties:
+                                          inherited:
+                                            description: |-
+                                              inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                              would otherwise exceed its budget.
+                                            type: boolean
                                           name:
                                             description: name is the name of the header,
                                               in any case.
@@ -1895,6 +2016,11 @@ spec:
                                       items:
                                         description: Header is an HTTP header.
                                         properties:
+                                          inherited:
+                                            description: |-
+                                              inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                              would otherwise exceed its budget.
+                                            type: boolean
                                           name:
                                             description: name is the name of the header,
                                               in any case.
@@ -1939,6 +2065,11 @@ spec:
                                       items:
                                         description: Header is an HTTP header.
                                         properties:
+                                          inherited:
+                                            description: |-
+                                              inherited marks a header that the source of another Route has asked for. It is left out if the Route
+                                              would otherwise exceed its budget.
+                                            type: boolean
                                           name:
                                             description: name is the name of the header,
                                               in any case.

@@ -107,6 +107,11 @@ const (
 	// ReasonNoCertificate: HTTPS fails because a host has no TLS Secret and the hub has no default
 	// certificate for it; set spec.tls[].secretName, or ask the hub administrator for a default certificate.
 	ReasonNoCertificate = "NoCertificate"
+	// ReasonCertificateExpiring: a certificate has less than 14 days and less than a sixth of its lifetime
+	// left; renew it in its Secret.
+	ReasonCertificateExpiring = "CertificateExpiring"
+	// ReasonCertificateExpired: a certificate has expired, and is still served; renew it in its Secret.
+	ReasonCertificateExpired = "CertificateExpired"
 	// ReasonMemberNotFound: Fairlead does not serve a member of a MultiClusterService; check that the
 	// object and its Tenant exist, and that the agent is running.
 	ReasonMemberNotFound = "MemberNotFound"

@@ -115,7 +115,45 @@ type PathMatch struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	TieBreaker string `json:"tieBreaker,omitempty"`
+
+	// amongExpressions says how an Exact or Prefix path matches while a Route sets pathsAreExpressions for its
+	// host. tieBreaker must be the path as written in its source. It and rank then apply only during that time.
+	// +optional
+	AmongExpressions PathChange `json:"amongExpressions,omitempty" oldProxy:"ignore"`
+
+	// onlyAmong omits the rule while the paths of its host have the other style.
+	// +optional
+	OnlyAmong PathStyle `json:"onlyAmong,omitempty" oldProxy:"ignore"`
+
+	// wasExact marks an expression that was written as an Exact path. A Prefix path with the same tieBreaker
+	// leaves it the requests that do not continue with a slash.
+	// +optional
+	WasExact bool `json:"wasExact,omitempty" oldProxy:"ignore"`
 }
+
+// PathChange says what becomes of a path on a host whose paths are regular expressions.
+//
+// +kubebuilder:validation:Enum=Expression;Literal
+type PathChange string
+
+const (
+	// PathBecomesExpression reads the path as an expression that ignores case and matches the start of a path.
+	PathBecomesExpression PathChange = "Expression"
+	// PathStaysLiteral keeps the match, and only ranks it among the expressions.
+	PathStaysLiteral PathChange = "Literal"
+)
+
+// PathStyle says how the paths of a host are read.
+//
+// +kubebuilder:validation:Enum=PlainPaths;Expressions
+type PathStyle string
+
+const (
+	// PlainPaths is the style of a host for which no Route sets pathsAreExpressions.
+	PlainPaths PathStyle = "PlainPaths"
+	// ExpressionPaths is the style of the other hosts.
+	ExpressionPaths PathStyle = "Expressions"
+)
 
 // WildcardDepth is the number of DNS labels that a "*" stands for.
 //
@@ -216,6 +254,11 @@ type Header struct {
 	// It excludes template.
 	// +optional
 	SkipErrors bool `json:"skipErrors,omitempty"`
+
+	// inherited marks a header that the source of another Route has asked for. It is left out if the Route
+	// would otherwise exceed its budget.
+	// +optional
+	Inherited bool `json:"inherited,omitempty" oldProxy:"ignore"`
 }
 
 // HeaderChanges modifies the headers of a request or response. It cannot modify Host, the headers that
@@ -324,7 +367,8 @@ type RouteRule struct {
 	// +kubebuilder:validation:Maximum=100
 	Percent int32 `json:"percent,omitempty"`
 	// canary marks a rule that only diverts requests from another rule with the same path and the same
-	// access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests.
+	// access restrictions. If a canary cannot be applied, it is omitted and that rule gets the requests. It is
+	// also omitted while that rule is missing or stricter.
 	// +optional
 	Canary bool `json:"canary,omitempty"`
 	// toMain marks a canary rule that keeps its requests on the backend of that other rule. They count
@@ -416,11 +460,14 @@ type RouteRule struct {
 	// +kubebuilder:validation:Minimum=0
 	MaxBodyBytes int64 `json:"maxBodyBytes,omitempty"`
 
-	// bufferBody holds back a POST, PUT or PATCH request without a Content-Length until its body is complete, and
-	// then adds that header. A body of more than 2 MiB is streamed, and so are all bodies for HTTP/2 backends.
+	// bufferBody holds back a request without a Content-Length until its body is complete, and then adds that
+	// header. It needs a maxBodyBytes of at most 2 MiB, and does not apply to upgrades or HTTP/2 backends.
 	// Only Envoy buffers; other data planes ignore this field.
 	// +optional
 	BufferBody bool `json:"bufferBody,omitempty"`
+	// grpcWeb translates gRPC-Web calls to gRPC. Only Envoy translates; other data planes ignore this field.
+	// +optional
+	GRPCWeb bool `json:"grpcWeb,omitempty" oldProxy:"ignore=true"`
 	// sourceRanges lists the CIDRs of the allowed clients. Others get status 403. By default, all are
 	// allowed.
 	// +optional
@@ -527,6 +574,18 @@ type VirtualHost struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	AliasOf string `json:"aliasOf,omitempty"`
+	// inherited marks hostnames that the source of another Route has asked for. They are served only while such
+	// a Route is, and only if the budget allows it.
+	// +optional
+	Inherited bool `json:"inherited,omitempty" oldProxy:"ignore"`
+	// pathsAreExpressions changes the paths that have amongExpressions, in all Routes for the hostnames and for
+	// aliasOf. This Route is refused if the result exceeds the budget.
+	// +optional
+	PathsAreExpressions bool `json:"pathsAreExpressions,omitempty" oldProxy:"warn"`
+	// rejected marks a virtual host whose source is not served, and which must not allow further requests. It
+	// activates no inherited hostnames, and its pathsAreExpressions only extends the rules that restrict access.
+	// +optional
+	Rejected bool `json:"rejected,omitempty" oldProxy:"ignore"`
 	// owner is the namespace in the tenant cluster that the hostnames belong to. A hostname inherits the
 	// rules and the certificate of a wildcard only if both have the same owner, or none.
 	// +optional

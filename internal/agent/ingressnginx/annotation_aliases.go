@@ -89,9 +89,9 @@ func planAnnotatedHosts(in Input, pathsByHost map[string][]entry) []hostPlan {
 	for _, host := range RuleHosts(in.Main) {
 		for _, alias := range in.Hosts[host].aliases {
 			if alias.redirects {
-				plans = append(plans, hostPlan{name: alias.Name, redirectTo: host})
+				plans = append(plans, hostPlan{name: alias.Name, redirectTo: host, inherited: true})
 			} else {
-				plans = append(plans, hostPlan{name: alias.Name, aliasOf: host})
+				plans = append(plans, hostPlan{name: alias.Name, aliasOf: host, inherited: true})
 			}
 		}
 	}

@@ -16,6 +16,7 @@ func (p *parser) parseBodySize() {
 	text := p.takeText("proxy-body-size", sizePattern, "a size such as 8m")
 	if text != "" {
 		p.rule.MaxBodyBytes = sizeInBytes(text)
+		p.setsBodySize = true
 	}
 }
 

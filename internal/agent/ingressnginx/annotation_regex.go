@@ -17,8 +17,13 @@ func (p *parser) parseRegex() {
 // sentence about pattern.
 func (s *settings) wrapRegex(prefix, pattern string) (*regex.Expression, error) {
 	expression, err := s.expressions.Embed(prefix, pattern, ".*")
+	return expression, describeRegexError(err)
+}
+
+// describeRegexError makes each error of a regex.Set complete a sentence about the expression. err can be nil.
+func describeRegexError(err error) error {
 	if regex.IsSyntaxError(err) {
-		return nil, errRegexSyntax
+		return errRegexSyntax
 	}
-	return expression, err
+	return err
 }

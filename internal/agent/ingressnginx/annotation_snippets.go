@@ -259,6 +259,7 @@ func (s *snippetParser) pathDirective(d directive) error {
 			return errDirectiveArguments
 		}
 		s.rule.MaxBodyBytes = sizeInBytes(d.args[0])
+		s.setsBodySize = true
 		return nil
 	}
 	return s.headerDirective(d)

@@ -27,6 +27,8 @@ type settings struct {
 
 	redirect    httpsRedirect
 	passthrough bool
+	// setsBodySize is true if an annotation or a directive sets a limit for request bodies, or removes it.
+	setsBodySize bool
 	// regex is true if the Ingress itself asks for regular expressions. Hosts says where they apply.
 	regex bool
 	// expressions holds those of the annotations and the paths.

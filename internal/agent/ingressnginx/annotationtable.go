@@ -198,12 +198,12 @@ var annotationTable = []annotationRow{
 	{
 		class: annotationSupported,
 		names: []string{"proxy-body-size"},
-		note:  "the largest request body",
+		note:  "the largest request body; at most `2m` also gives [chunked bodies](ingress.md#request-bodies) a length",
 	},
 	{
 		class: annotationSupported,
 		names: []string{"proxy-request-buffering"},
-		note:  "`off` also streams [chunked request bodies](ingress.md#request-bodies)",
+		note:  "`off` streams [chunked bodies](ingress.md#request-bodies) with any limit",
 	},
 	{
 		class: annotationSupported,

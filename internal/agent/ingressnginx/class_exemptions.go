@@ -36,7 +36,7 @@ func LacksAuthentication(ing *networkingv1.Ingress, noAuthPaths []string) bool {
 	}
 
 	isExempt := func(e entry) bool {
-		if enablesRegex(ing) && hasOperators(e.path) {
+		if enablesRegex(ing) && lb.HasOperators(e.path) {
 			e.form = formExpression
 		}
 		return e.staysWithin(noAuthPaths)
@@ -122,7 +122,7 @@ func (t *translation) isListed(e entry, field string, prefixes []string) bool {
 	if e.staysWithin(prefixes) {
 		return true
 	}
-	if hasOperators(e.path) && e.withForm(formLiteral).staysWithin(prefixes) {
+	if lb.HasOperators(e.path) && e.withForm(formLiteral).staysWithin(prefixes) {
 		t.problems.Add(feedback.ReasonSettingIgnored, "The path %.100q is not exempt because it can match requests outside "+
 			"spec.%s of the IngressClassParameters; use a path that is not a regular expression", e.path, field)
 	}

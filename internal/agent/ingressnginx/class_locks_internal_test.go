@@ -75,7 +75,7 @@ func TestErrorPagesDoNotAvoidLockedAuthenticator(t *testing.T) {
 		ing := newIngress("a.test Prefix "+path+" web", "default-backend=web", "custom-http-errors=404")
 		prepared := Prepared{Fallback: PreparedFallback{Ready: true}}
 		result := Translate(Input{Main: WithDefaults(ing, class), Class: class, Prepared: prepared})
-		return forwardsAny(result, func(rule v1alpha1.RouteRule) bool { return rule.ErrorPages != nil })
+		return result.Hosts[0].Rules[0].ErrorPages != nil
 	}
 
 	if hasPages("/health") {

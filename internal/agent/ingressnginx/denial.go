@@ -42,6 +42,11 @@ func RestrictsAccess(ing *networkingv1.Ingress) bool {
 	return len(s.denial()) > 0
 }
 
+// CanRestrictNeighbors reports whether the other Ingresses of a host may serve further requests while ing is missing.
+func CanRestrictNeighbors(ing *networkingv1.Ingress) bool {
+	return enablesRegex(ing) || RestrictsAccess(ing)
+}
+
 // invalidPath describes a path that no rule can match.
 type invalidPath struct {
 	quoted string

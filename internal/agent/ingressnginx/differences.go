@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
 )
 
@@ -91,11 +92,17 @@ func (t *translation) ingressDifferences(in Input) []DifferenceID {
 		if e.path == "/" && e.isExact() && in.Hosts[e.host].regex {
 			t.differ(DifferenceExactRoot)
 		}
-		if in.Hosts[e.host].regex && hasOperators(e.path) && t.answersOutside(e.withForm(formExpression)) {
+		if in.Hosts[e.host].regex && lb.HasOperators(e.path) && t.answersOutside(e.withForm(formExpression)) {
 			t.differ(DifferenceAnswerOutsidePath)
 		}
 	}
 
+	if t.redirect == redirectWithCertificate && hasAliasWithUnknownTLS(in) {
+		t.differ(DifferenceAliasRedirect)
+	}
+	if t.losesLength() {
+		t.differ(DifferenceLostLength)
+	}
 	if t.rule.SatisfyAny && len(t.rule.DeniedSourceRanges) > 0 {
 		t.differ(DifferenceDeniedDespiteSatisfy)
 	}
@@ -103,6 +110,21 @@ func (t *translation) ingressDifferences(in Input) []DifferenceID {
 		t.differ(DifferenceUploadErrorPage)
 	}
 	return t.differences
+}
+
+// hasAliasWithUnknownTLS reports whether only a neighbor's certificate could say that an alias uses HTTPS. The
+// translation of an Ingress reads only its own Secrets.
+func hasAliasWithUnknownTLS(in Input) bool {
+	return slices.ContainsFunc(planHosts(in), func(plan hostPlan) bool {
+		return plan.original() != plan.name && in.Hosts[plan.original()].withSecret && !in.usesTLS(plan.name)
+	})
+}
+
+// losesLength reports whether the Ingress asks for buffered uploads that are too large to buffer. Without any limit
+// in the Ingress or its class, ingress-nginx has applied its default, which the check reports with the class.
+func (t *translation) losesLength() bool {
+	forwards := len(t.services) > 0 && !t.passthrough
+	return forwards && t.rule.BufferBody && t.setsBodySize && !lb.CanBuffer(t.rule.MaxBodyBytes)
 }
 
 // answersOutside reports whether a conditional response of a snippet may apply to paths that the regular
@@ -168,6 +190,7 @@ func MatchesAllPaths(rule v1alpha1.RouteRule) bool {
 // hasSameFilters reports whether a request can move from one rule to the other after Envoy has merged its slashes.
 func hasSameFilters(a, b v1alpha1.RouteRule) bool {
 	return a.MaxBodyBytes == b.MaxBodyBytes &&
+		(a.BufferBody == b.BufferBody || !lb.CanBuffer(a.MaxBodyBytes)) &&
 		reflect.DeepEqual(a.ClientLimits, b.ClientLimits) &&
 		reflect.DeepEqual(a.ErrorPages, b.ErrorPages) &&
 		reflect.DeepEqual(a.ResponseRewrites, b.ResponseRewrites)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/test/golden"
+
+	networkingv1 "k8s.io/api/networking/v1"
 )
 
 // generatedTable matches a table of the reference page, and captures its section.
@@ -69,6 +71,19 @@ func TestGoldenDifferenceReference(t *testing.T) {
 	}
 }
 
+func TestAliasThatOnlyNeighborsCertificateCanCoverIsNamed(t *testing.T) {
+	for listed, want := range map[string][]DifferenceID{"b.test": nil, "c.test": {DifferenceAliasRedirect}} {
+		main, neighbor := newIngress("a.test Prefix / web", "server-alias=b.test"), newIngress("a.test Prefix /blog web")
+		neighbor.Name = "neighbor"
+		neighbor.Spec.TLS = []networkingv1.IngressTLS{{Hosts: []string{"a.test", listed}, SecretName: "tls"}}
+
+		in := Input{Main: main, Hosts: MergeHosts(main, map[string][]*networkingv1.Ingress{"a.test": {neighbor}})}
+		if got := translateIngress(in).ingressDifferences(in); !slices.Equal(got, want) {
+			t.Errorf("with %s in spec.tls: got %v, want %v", listed, got, want)
+		}
+	}
+}
+
 func TestCombinationsThatDifferAreNamed(t *testing.T) {
 	type lines = []string
 	const (
@@ -84,6 +99,11 @@ func TestCombinationsThatDifferAreNamed(t *testing.T) {
 		"deny list with a login":     {lines{"a.test Prefix / web", login, denyList}, nil},
 		"answer outside the path":    {lines{"a.test Prefix /(a|b) web", "use-regex=true", denial}, []DifferenceID{DifferenceAnswerOutsidePath}},
 		"answer within the path":     {lines{"a.test Prefix /(.*) web", "use-regex=true", denial}, nil},
+		"large uploads":              {lines{"a.test Prefix / web", "proxy-body-size=100m"}, []DifferenceID{DifferenceLostLength}},
+		"unlimited uploads":          {lines{"a.test Prefix / web", "proxy-body-size=0"}, []DifferenceID{DifferenceLostLength}},
+		"buffered uploads":           {lines{"a.test Prefix / web", "proxy-body-size=2m"}, nil},
+		"streamed uploads":           {lines{"a.test Prefix / web", "proxy-body-size=100m", "proxy-request-buffering=off"}, nil},
+		"large uploads to gRPC":      {lines{"a.test Prefix / web", "proxy-body-size=100m", "backend-protocol=GRPC"}, nil},
 	} {
 		main := newIngress(c.lines...)
 		in := Input{Main: main, Hosts: MergeHosts(main, nil)}

@@ -21,6 +21,8 @@ const (
 	DifferenceCustomErrorsWithoutService DifferenceID = "errors-without-service"
 	DifferenceDeniedDespiteSatisfy       DifferenceID = "denied-despite-satisfy"
 	DifferenceAnswerOutsidePath          DifferenceID = "answer-outside-path"
+	DifferenceLostLength                 DifferenceID = "lost-length"
+	DifferenceAliasRedirect              DifferenceID = "alias-redirect"
 	DifferenceSpellings                  DifferenceID = "spellings"
 	DifferenceSlashRedirect              DifferenceID = "slash-redirect"
 	DifferenceRewrittenEscapes           DifferenceID = "rewritten-escapes"
@@ -223,10 +225,28 @@ var differenceTable = []Difference{
 		Reason:   "narrow the pattern in the snippet, or move it to the Ingress that serves those paths",
 	},
 	{
+		ID:       DifferenceLostLength,
+		Impact:   ImpactChange,
+		Section:  "changes",
+		Title:    "An upload without Content-Length, with a proxy-body-size of 0 or above 2m",
+		Nginx:    "adds that header",
+		Fairlead: "forwards it in chunks, which backends such as Django read as empty",
+		Reason:   "set proxy-body-size to at most 2m, or proxy-request-buffering to \"off\" if the backend accepts chunks",
+	},
+	{
+		ID:       DifferenceAliasRedirect,
+		Impact:   ImpactChange,
+		Section:  "changes",
+		Title:    "A server-alias that no spec.tls lists, on a host whose certificate is in another Ingress",
+		Nginx:    "redirects it to HTTPS if that certificate has its name",
+		Fairlead: "serves it without the redirect",
+		Reason:   "add the alias to spec.tls of that Ingress, or set ssl-redirect to \"false\"",
+	},
+	{
 		ID:       DifferenceSpellings,
 		Impact:   ImpactNote,
 		Section:  "notes",
-		Title:    "Another spelling of a restricted or limited path, such as /ADMIN or /admin;x for /admin",
+		Title:    "Another spelling of a restricted or limited path, such as /ADMIN, /admin;x or /admin/ for an Exact /admin",
 		Nginx:    "can serve it from another path",
 		Fairlead: "answers with status 403",
 		Reason:   "let clients spell the path as the Ingress does",
@@ -235,7 +255,7 @@ var differenceTable = []Difference{
 		ID:       DifferenceSlashRedirect,
 		Impact:   ImpactNote,
 		Section:  "notes",
-		Title:    "Repeated slashes, on a host whose paths differ in limits, error pages or response rewrites",
+		Title:    "Repeated slashes, on a host whose paths differ in limits, buffering, error pages or response rewrites",
 		Nginx:    "serves the request",
 		Fairlead: "redirects to the path without them, with status 307",
 		Reason:   "let clients follow the redirect, or use the same settings for all paths",
@@ -392,7 +412,7 @@ var differenceTable = []Difference{
 	{
 		ID:       DifferenceStreamedBodies,
 		Section:  "ingresses",
-		Title:    "A request body with a length, or with more than 2 MiB",
+		Title:    "A request body with a length",
 		Nginx:    "waits for all of it",
 		Fairlead: "[streams it](ingress.md#request-bodies)",
 	},
@@ -417,8 +437,8 @@ var differenceTable = []Difference{
 		Impact:   ImpactHarmless,
 		Section:  "harmless",
 		Title:    "The proxy's own redirects and errors",
-		Nginx:    "have the headers of snippets, HSTS and `WWW-Authenticate` in some cases",
-		Fairlead: "have them in others",
+		Nginx:    "have the headers of snippets in some cases, HSTS with status 413, and `WWW-Authenticate` in redirects and error pages",
+		Fairlead: "have the first in other cases, lack the other two, and can add HSTS, `Vary`, CORS headers or the authenticator's cookie",
 	},
 	{
 		ID:       DifferenceOriginalForwardedHost,
@@ -442,7 +462,7 @@ var differenceTable = []Difference{
 		Section:  "harmless",
 		Title:    "A request that matches no path",
 		Nginx:    "has the annotations of the oldest Ingress",
-		Fairlead: "gets status 404, or the default backend of the class",
+		Fairlead: "has them only if the class has a default backend, and otherwise gets status 404",
 	},
 	{
 		ID:       DifferenceErrorPageRequest,
@@ -458,7 +478,7 @@ var differenceTable = []Difference{
 		Section:  "harmless",
 		Title:    "A request that several checks refuse or redirect",
 		Nginx:    "gets the answer of the first in its order",
-		Fairlead: "can get that of another check",
+		Fairlead: "can get that of another check, but never a login instead of the redirect to HTTPS",
 	},
 	{
 		ID:       DifferenceServerAddHeader,
@@ -621,6 +641,14 @@ var differenceTable = []Difference{
 		Nginx:    "forwards it",
 		Fairlead: "status 502",
 		Reason:   "invalid in RFC 9112; Envoy refuses it",
+	},
+	{
+		ID:       "invalid-upgrades",
+		Section:  "backends",
+		Title:    "Status 101 with `Transfer-Encoding`, or without `Connection: Upgrade`",
+		Nginx:    "relays the connection",
+		Fairlead: "status 502, or closes the connection",
+		Reason:   "invalid in RFC 9110 and RFC 9112; Envoy refuses it",
 	},
 	{
 		ID:       "invalid-responses",

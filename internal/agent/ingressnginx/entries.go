@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -20,8 +21,10 @@ type entry struct {
 	pathType networkingv1.PathType
 	backend  networkingv1.IngressBackend
 
-	// form depends on the other Ingresses of the host. Only locate sets it.
-	form pathForm
+	// locate sets form if this Ingress turns the paths of the host into expressions, and otherwise change,
+	// which says what becomes of the path if another one does.
+	form   pathForm
+	change v1alpha1.PathChange
 }
 
 func (e entry) isDefaultBackend() bool { return e.path == defaultPath }

@@ -22,6 +22,8 @@ type hostPlan struct {
 	foreignOriginal string
 	// redirectTo is set if the host has no paths, and redirects to that host.
 	redirectTo string
+	// inherited is true if an annotation of another Ingress adds the name.
+	inherited bool
 }
 
 // original returns the host whose settings the plan has.

@@ -15,17 +15,20 @@ import (
 // so they also change the paths of the other Ingresses. Fairlead keeps one Route for each Ingress, which lets an
 // invalid Ingress fail alone. MergeHosts therefore decides what is common to a host, and the translation of each
 // Ingress applies the result to its own paths. Ranks then give the rules of all Routes the order of nginx.
+//
+// The Routes are written one by one, so nothing that decides about access may rely on two of them agreeing. The
+// proxies make those decisions; see lb.HostVariant.
 
 // Hosts holds the merged settings of the hosts of one Ingress, by name. "" stands for the unlisted hosts.
 type Hosts map[string]mergedHost
 
 // mergedHost holds the settings of a host that depend on all of its Ingresses.
 type mergedHost struct {
-	// regex is true if all paths of the host are regular expressions, whatever their pathType.
-	regex bool
+	// ownRegex is true if the Ingress turns all paths of the host into regular expressions, whatever their pathType.
+	ownRegex bool
 
-	// exactPaths holds the paths that have the pathType Exact in any Ingress.
-	exactPaths sets.Set[string]
+	// regex is true if any Ingress does. It may only affect warnings.
+	regex bool
 
 	// The remaining fields hold only what the neighbors add. The translation knows the Ingress's own settings.
 
@@ -152,15 +155,11 @@ func namespaceFirst(members []*member, namespace string) []*member {
 // mergeHost combines what the Ingress own and the other Ingresses of the host name (neighbors) say about that host:
 // regular expressions, TLS, client certificates and header changes. MergeHosts adds the aliases.
 func mergeHost(name string, own *member, neighbors []*member) mergedHost {
-	host := mergedHost{exactPaths: sets.New[string]()}
-	for _, m := range append([]*member{own}, neighbors...) {
-		for _, e := range m.paths[name] {
-			host.regex = host.regex || needsRegex(m.Ingress, e.path)
-			if e.pathType == networkingv1.PathTypeExact {
-				host.exactPaths.Insert(e.path)
-			}
-		}
+	needsExpressions := func(m *member) bool {
+		return slices.ContainsFunc(m.paths[name], func(e entry) bool { return needsRegex(m.Ingress, e.path) })
 	}
+	host := mergedHost{ownRegex: needsExpressions(own)}
+	host.regex = host.ownRegex || slices.ContainsFunc(neighbors, needsExpressions)
 	if name == "" {
 		return host
 	}
@@ -205,13 +204,11 @@ func compareAge(a, b *networkingv1.Ingress) int {
 	)
 }
 
-// AffectsNeighbors reports whether a change of ing can change the rules of the other Ingresses of its hosts.
+// AffectsNeighbors reports whether a change of ing can change the rules or warnings of the other Ingresses of its hosts.
 // It is false for most Ingresses, so that adding one to a large host does not reconcile the others.
 func AffectsNeighbors(ing *networkingv1.Ingress) bool {
-	isExact := func(e entry) bool { return e.pathType == networkingv1.PathTypeExact }
 	return len(ing.Spec.TLS) > 0 || enablesRegex(ing) || clientAuthOf(ing).enabled ||
-		HasAliases(ing) || annotationValue(ing, "server-snippet") != "" ||
-		slices.ContainsFunc(entries(ing), isExact)
+		HasAliases(ing) || annotationValue(ing, "server-snippet") != ""
 }
 
 // InheritedAliases returns the names under which neighbors also serve the hosts, in alphabetical order.
@@ -234,13 +231,11 @@ func (h Hosts) verifiesClients() bool {
 	return false
 }
 
-// withoutGrowth returns a copy of h without the aliases, header changes and regular expressions that other Ingresses
-// impose on main. limitNeighbors uses it if those would make the Route of main too large.
-func (h Hosts) withoutGrowth(main *networkingv1.Ingress) Hosts {
-	alone := MergeHosts(main, nil)
+// withoutGrowth returns a copy of h without the aliases and header changes of other Ingresses. limitNeighbors uses
+// it if those would make a Route too large.
+func (h Hosts) withoutGrowth() Hosts {
 	reduced := maps.Clone(h)
 	for name, host := range reduced {
-		host.regex = alone[name].regex
 		host.aliases = nil
 		host.headers = nil
 		reduced[name] = host

@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/budget"
+	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 
@@ -17,29 +20,65 @@ func translateBeside(neighbor []string, neighborNamespace string, lines ...strin
 	return Translate(Input{Main: main, Hosts: MergeHosts(main, map[string][]*networkingv1.Ingress{"a.test": {other}})})
 }
 
+// servedBeside returns the rules that the proxies serve for the Ingress in lines, which is older than neighbor.
+func servedBeside(neighbor, lines []string) (rules []string) {
+	admission := budget.NewAdmission()
+	for name, r := range map[string]*Result{"main": translateBeside(neighbor, "web", lines...), "other": translateBeside(lines, "web", neighbor...)} {
+		route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Precedence: name, VirtualHosts: r.Hosts, Backends: placeholderBackends(r)}}
+		route.Name = name
+		model, _ := translate.PreviewRoute(route)
+		admission.Set(translate.RouteCandidate(route, model, nil))
+	}
+	admission.Decide()
+
+	attached := []lb.Attachment{{Route: admission.Verdict("main").Route}, {Route: admission.Verdict("other").Route}}
+	for _, host := range lb.MergeHosts(attached, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}) {
+		for _, rule := range host.Rules {
+			if rule.Route == "main" {
+				rules = append(rules, fmt.Sprint(host.Name, " ", rule.PathType, " ", rule.Path, " restricted=", rule.Restricted()))
+			}
+		}
+	}
+	return rules
+}
+
 func TestNeighborChangesHowPathsMatch(t *testing.T) {
 	type lines = []string
-	const allowList = "allowlist-source-range=10.0.0.0/8"
+	const (
+		allowList        = "allowlist-source-range=10.0.0.0/8"
+		open, restricted = " restricted=false", " restricted=true"
+		expression       = "a.test RegularExpression "
+	)
 	withRegex := lines{"a.test Prefix /(.*) other", "rewrite-target=/$1"}
+	rejected := append(slices.Clone(withRegex), "allowlist-source-range=nonsense")
+
 	for name, c := range map[string]struct{ neighbor, main, want lines }{
 		"all path types": {withRegex, lines{"a.test Exact /a web", "a.test Prefix /b/ web", "a.test Prefix / web"},
-			lines{"a.test RegularExpression (?i)(?:/a).* web:80", "a.test RegularExpression (?i)(?:/b/).* web:80", "a.test Prefix / web:80"}},
-		"rewrite to the same path": {lines{"a.test Prefix /x other", "rewrite-target=/x"}, lines{"a.test Exact /a web"}, lines{"a.test Exact /a web:80"}},
+			lines{expression + "(?i)(?:/b/).*" + open, expression + "(?i)(?:/a).*" + open, "a.test Prefix /" + open}},
+		"rewrite to the same path": {lines{"a.test Prefix /x other", "rewrite-target=/x"}, lines{"a.test Exact /a web"},
+			lines{"a.test Exact /a" + open}},
 		"expression on another host": {lines{"a.test Prefix /x other", "b.test Prefix /y other", "rewrite-target=/x"},
-			lines{"a.test Exact /a web"}, lines{"a.test Exact /a web:80"}},
+			lines{"a.test Exact /a web"}, lines{"a.test Exact /a" + open}},
 		"prefix that is also an exact path": {lines{"a.test Exact /a other", "use-regex=true"}, lines{"a.test Prefix /a web"},
-			lines{"a.test RegularExpression (?i)(?:/a/).* web:80"}},
-		"challenge":                      {withRegex, lines{"a.test Exact /.well-known/acme-challenge/x web"}, lines{"a.test Exact /.well-known/acme-challenge/x web:80"}},
-		"path that is not an expression": {withRegex, lines{"a.test Prefix /a(b web", allowList}, lines{"a.test Prefix /a(b web:80 from=[10.0.0.0/8]"}},
+			lines{expression + "(?i)(?:/a/).*" + open}},
+		"challenge": {withRegex, lines{"a.test Exact /.well-known/acme-challenge/x web"},
+			lines{"a.test Exact /.well-known/acme-challenge/x" + open}},
+		"path that is not an expression": {withRegex, lines{"a.test Prefix /a(b web", allowList}, lines{"a.test Prefix /a(b" + restricted}},
 		"restricted path with an operator": {withRegex, lines{"a.test Prefix /a+b web", allowList},
-			lines{`a.test RegularExpression (?i)(?:/a+b|/a\+b).* web:80 from=[10.0.0.0/8]`}},
-		"restricted lookahead":   {withRegex, lines{"a.test Prefix /(?!x) web", allowList}, lines{"a.test denyHost 503"}},
-		"path that is not ASCII": {lines{"a.test Prefix / other"}, lines{"a.test Prefix /café web"}, lines{"a.test Prefix /caf%C3%A9 web:80"}},
-		"alias": {lines{"a.test Prefix / other", "server-alias=b.test"}, lines{"a.test Prefix /a web", allowList},
-			lines{"a.test Prefix /a web:80 from=[10.0.0.0/8]", "b.test Prefix /a web:80 from=[10.0.0.0/8]"}},
+			lines{expression + `(?i)(?:/a+b|/a\+b).*` + restricted}},
+		"restricted lookahead":   {withRegex, lines{"a.test Prefix /(?!x) web", allowList}, lines{"a.test Prefix /" + restricted}},
+		"path that is not ASCII": {lines{"a.test Prefix / other"}, lines{"a.test Prefix /café web"}, lines{"a.test Prefix /caf%C3%A9" + open}},
+		"alias": {lines{"a.test Prefix / other", "server-alias=b.test"}, lines{"a.test Prefix /a web"},
+			lines{"a.test Prefix /a" + open, "b.test Prefix /a" + open}},
+
+		"open path beside a rejected Ingress": {rejected, lines{"a.test Exact /health web"}, lines{"a.test Exact /health" + open}},
+		"restricted path beside a rejected Ingress": {rejected, lines{"a.test Prefix /admin web", allowList},
+			lines{"a.test Prefix /admin" + restricted, expression + "(?i)(?:/admin).*" + restricted}},
+		"alias of a rejected Ingress": {append(slices.Clone(rejected), "server-alias=b.test"), lines{"a.test Prefix /health web"},
+			lines{"a.test Prefix /health" + open}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := describe(translateBeside(c.neighbor, "web", c.main...).Hosts); !slices.Equal(got, c.want) {
+			if got := servedBeside(c.neighbor, c.main); !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
@@ -52,7 +91,7 @@ func TestOnlyOwnNamespaceSetsRequestHeadersOfHost(t *testing.T) {
 		got := translateBeside(neighbor, namespace, "a.test Prefix /a web", `configuration-snippet=more_set_headers "A: own";`)
 		rule := got.Hosts[0].Rules[0]
 
-		wantResponse := []v1alpha1.Header{{Name: "A", Value: "own"}, {Name: "B", Value: "outer"}}
+		wantResponse := []v1alpha1.Header{{Name: "A", Value: "own"}, {Name: "B", Value: "outer", Inherited: true}}
 		if !slices.Equal(rule.ResponseHeaders.Set, wantResponse) {
 			t.Errorf("%s: got the response headers %v, want %v", namespace, rule.ResponseHeaders.Set, wantResponse)
 		}

@@ -3,14 +3,17 @@ package ingressnginx
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/regex"
 	networkingv1 "k8s.io/api/networking/v1"
 )
@@ -20,6 +23,9 @@ import (
 //   - Usually, an Exact path wins, and then the longest prefix. ImplementationSpecific means Prefix.
 //   - If one path needs a regular expression, every path becomes one, ignores case, and matches the start of the
 //     request's path. The longest path wins, and then the one that sorts last.
+//
+// An Ingress cannot know which way applies, because that can change before its Route does. Unless it needs
+// expressions itself, its rules describe both ways, and the proxies choose; see lb.HostVariant.
 
 // pathForm says how the path of an entry is matched.
 type pathForm int
@@ -32,55 +38,52 @@ const (
 	formLiteral
 
 	formExpression
-
-	// formExpressionBelow needs a slash after the expression. It is for a prefix whose path is also an Exact one.
-	formExpressionBelow
 )
 
-func (e entry) isExpression() bool { return e.form == formExpression || e.form == formExpressionBelow }
+func (e entry) isExpression() bool { return e.form == formExpression }
 
 // isExact reports whether e matches only one path.
 func (e entry) isExact() bool { return e.pathType == networkingv1.PathTypeExact && !e.isExpression() }
+
+// isAlwaysPlain reports whether e means the same on a host with expressions.
+func (e entry) isAlwaysPlain() bool { return e.isDefaultBackend() || e.path == "/" }
 
 func (e entry) withForm(form pathForm) entry {
 	e.form = form
 	return e
 }
 
-// hasOperators reports whether path means something else as an expression. Dots are too common to count.
-func hasOperators(path string) bool { return strings.ContainsAny(path, `()[]{}*+?|^$\`) }
+// formsAmongExpressions returns how e matches on a host with regular expressions. A path that the class exempts from
+// a login or redirect has two forms. The expression for /health also matches /healthcare, so only the literal one
+// is exempt.
+func (e entry) formsAmongExpressions(class ingressv1.IngressClassParametersSpec) []entry {
+	literal, expression := e.withForm(formLiteral), e.withForm(formExpression)
+	switch {
+	case e.isAlwaysPlain():
+		return []entry{e}
+	case lb.HasOperators(e.path):
+		return []entry{expression}
+	case literal.matchesOnlyChallenges():
+		return []entry{literal}
+	case literal.staysWithin(slices.Concat(class.NoAuthPaths, class.NoRedirectPaths)):
+		return []entry{literal, expression}
+	}
+	return []entry{expression}
+}
 
-// locate decides for each path whether it matches literally or as a regular expression. In ingress-nginx, one Ingress
-// with use-regex or rewrite-target turns all paths of its host into expressions. A path that the class exempts from a
-// login or redirect is returned in both forms, because only the literal one may be exempt.
-func (s *settings) locate(in Input, paths []entry) []entry {
+// locate sets the form of the paths whose host this Ingress itself turns into regular expressions. Its other paths
+// stay plain, and get what another Ingress would change.
+func (t *translation) locate(in Input, paths []entry) []entry {
 	var located []entry
 	for _, e := range paths {
-		host := in.Hosts[e.host]
-		if !host.regex || e.isDefaultBackend() || e.path == "/" {
-			located = append(located, e)
-			continue
-		}
-
-		literal := e.withForm(formLiteral)
-		expression := e.withForm(formExpression)
-		if !s.regex && e.pathType != networkingv1.PathTypeExact && host.exactPaths.Has(e.path) {
-			expression.form = formExpressionBelow
-		}
-
 		switch {
-		case !hasOperators(e.path) && literal.matchesOnlyChallenges():
-			located = append(located, literal)
-		case !s.regex && s.isLiteralOnly(expression):
-			// The annotation of a neighbor must not invalidate a path.
-			s.problems.Add(feedback.ReasonSettingIgnored, "Some paths match only as written, although another Ingress of their host "+
-				"enables regular expressions, because they are too many or are not valid expressions; use another host for one of the two")
-			located = append(located, literal)
-		case !hasOperators(e.path) && literal.staysWithin(slices.Concat(in.Class.NoAuthPaths, in.Class.NoRedirectPaths)):
-			// The expression for /health also matches /healthcare, so only the literal path is exempt.
-			located = append(located, literal, expression)
+		case in.Hosts[e.host].ownRegex:
+			located = append(located, e.formsAmongExpressions(in.Class)...)
+		case e.isAlwaysPlain():
+			located = append(located, e)
 		default:
-			located = append(located, expression)
+			e.change = t.changeOf(in, e)
+			located = append(located, e)
 		}
 	}
 	return located
@@ -89,77 +92,120 @@ func (s *settings) locate(in Input, paths []entry) []entry {
 // pcreSyntax matches what nginx accepts in an expression, but RE2 may not: lookarounds, escapes and possessive quantifiers.
 var pcreSyntax = regexp.MustCompile(`\(\?|\\|[.\])][*+?]\+`)
 
-// isLiteralOnly reports whether the path of e cannot be an expression, and was not meant as one.
-func (s *settings) isLiteralOnly(e entry) bool {
-	expression, err := s.pathExpression(e)
-	if err == nil && len(expression.String()) <= maxPath {
-		return false
-	}
-	return !hasOperators(e.path) || (errors.Is(err, errRegexSyntax) && !pcreSyntax.MatchString(e.path))
-}
-
-// pathExpression converts the path of e to the regular expression of a rule. As in ingress-nginx, it ignores case and
-// matches the start of the request's path.
-func (s *settings) pathExpression(e entry) (*regex.Expression, error) {
-	pattern := e.path
-	if !strings.Contains(pattern, "[") { // An escape within brackets would stand for three characters.
-		pattern = escapePath(pattern, " ")
-	}
-	if e.form == formExpressionBelow {
-		pattern = strings.TrimSuffix(pattern, "/") + "/"
-	}
-
-	// The annotation of a neighbor must not take a path such as /c++ out of its restrictions.
-	if !s.regex && hasOperators(e.path) && len(s.denial()) > 0 {
-		pattern += "|" + regexp.QuoteMeta(pattern)
-	}
-	return s.wrapRegex("(?i)", pattern)
-}
-
-// escapePath percent-encodes the bytes of path that are in special or are not printable ASCII. nginx compares
-// decoded paths, but the proxies compare them as clients send them.
-func escapePath(path, special string) string {
-	var escaped strings.Builder
-	for _, c := range []byte(path) {
-		if c < ' ' || c > '~' || strings.IndexByte(special, c) >= 0 {
-			fmt.Fprintf(&escaped, "%%%02X", c)
-		} else {
-			escaped.WriteByte(c)
+// changeOf returns what becomes of e if another Ingress turns the paths of its host into regular expressions. If one
+// currently does, it also reports the problems that follow. The result must not depend on that.
+func (t *translation) changeOf(in Input, e entry) v1alpha1.PathChange {
+	if !lb.HasOperators(e.path) {
+		if e.matchesOnlyChallenges() {
+			return v1alpha1.PathStaysLiteral
 		}
+		return v1alpha1.PathBecomesExpression
 	}
-	return escaped.String()
+
+	_, err := t.pathExpression(e)
+	applies := in.Hosts[e.host].regex
+	if errors.Is(err, errRegexSyntax) && !pcreSyntax.MatchString(e.path) {
+		// The path was not meant as an expression, and the annotation of a neighbor must not invalidate it.
+		if applies {
+			t.problems.Add(feedback.ReasonSettingIgnored, "Some paths match only as written, although another Ingress of their host "+
+				"enables regular expressions, because they are not valid expressions; use another host for one of the two")
+		}
+		return v1alpha1.PathStaysLiteral
+	}
+
+	if err != nil && applies {
+		t.dropPath(e.host, invalidExpression(e, err)) // The proxies add the denial.
+	}
+	return v1alpha1.PathBecomesExpression
+}
+
+// inBothStyles returns the rules for a path that another Ingress can turn into a regular expression. build returns
+// those for one form of the path. Usually, they differ only in their match, which the proxies convert. Otherwise, the
+// result has separate rules for each style.
+func (t *translation) inBothStyles(in Input, e entry, build func(entry) []v1alpha1.RouteRule) []v1alpha1.RouteRule {
+	plain := build(e)
+	if e.change != v1alpha1.PathBecomesExpression || !t.mayDifferAsExpression(in, e) {
+		return plain
+	}
+
+	problems := slices.Clone(t.problems)
+	expression := build(e.withForm(formExpression))
+	if !in.Hosts[e.host].regex {
+		t.problems = problems
+	}
+	if reflect.DeepEqual(plain, expression) {
+		return plain
+	}
+
+	expression = withPaths(expression, func(m *v1alpha1.PathMatch) { m.OnlyAmong = v1alpha1.ExpressionPaths })
+	if keepsLiteralForm := len(e.formsAmongExpressions(in.Class)) > 1; keepsLiteralForm {
+		e.change = v1alpha1.PathStaysLiteral
+		return slices.Concat(build(e), expression)
+	}
+	plain = withPaths(plain, func(m *v1alpha1.PathMatch) { m.OnlyAmong = v1alpha1.PlainPaths })
+	return slices.Concat(plain, expression)
+}
+
+// mayDifferAsExpression reports whether more than the match of e can change if it becomes a regular expression.
+func (s *settings) mayDifferAsExpression(in Input, e entry) bool {
+	testsPath := func(a answer) bool { return !a.wholeHost && a.path != nil }
+	exemptPaths := slices.Concat(in.Class.NoAuthPaths, in.Class.NoRedirectPaths, []string{lb.ACMEChallengePath})
+	return e.staysWithin(exemptPaths) || slices.ContainsFunc(s.answers, testsPath) ||
+		s.hasLocationFor(e) != s.hasLocationFor(e.withForm(formExpression))
+}
+
+// withPaths modifies rules, so that each has an edited copy of its path.
+func withPaths(rules []v1alpha1.RouteRule, edit func(*v1alpha1.PathMatch)) []v1alpha1.RouteRule {
+	for i := range rules {
+		rules[i].Path = rules[i].Path.DeepCopy()
+		edit(rules[i].Path)
+	}
+	return rules
+}
+
+// pathExpression converts the path of e to the regular expression of a rule. The error completes a sentence about
+// the path.
+func (s *settings) pathExpression(e entry) (*regex.Expression, error) {
+	expression, err := lb.PathExpression(&s.expressions, lb.PathPattern(e.path))
+	return expression, describeRegexError(err)
+}
+
+func invalidExpression(e entry, err error) *invalidPath {
+	return &invalidPath{quoted: strconv.Quote(diagnostic.Truncate(e.path, 200)), why: err.Error()}
 }
 
 // literalPath returns the path of e as a request has it.
-func (e entry) literalPath() string { return escapePath(e.path, " ?#") }
+func (e entry) literalPath() string { return lb.EscapePath(e.path, " ?#") }
 
 // pathMatch converts the path of an Ingress to the match of a Route's rule, and returns the number of its
-// capture groups. On a host with regular expressions, it ranks the path by its length as written in the
-// Ingress, so that rewriting an expression does not change which path wins.
+// capture groups. Among regular expressions, the path is ranked by its length as written in the Ingress, so that
+// rewriting an expression does not change which path wins.
 func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, invalid *invalidPath) {
 	if len(e.literalPath()) > maxPath {
 		return nil, 0, &invalidPath{quoted: fmt.Sprintf("%.40q...", e.path), why: "is too long; use at most 1,000 characters"}
 	}
 
-	match = &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: e.literalPath()}
+	match = &v1alpha1.PathMatch{Type: v1alpha1.PathPrefix, Value: e.literalPath(), AmongExpressions: e.change}
+	if e.pathType == networkingv1.PathTypeExact {
+		match.Type = v1alpha1.PathExact
+	}
+	if !e.isAlwaysPlain() {
+		match.Rank = int32(len(e.path))
+		match.TieBreaker = e.path
+	}
+
 	switch {
+	case e.change != "":
+		match.RedirectToSlash = strings.HasSuffix(e.path, "/") && strings.Trim(e.path, "/") != ""
 	case e.isExpression():
 		expression, err := s.pathExpression(e)
 		if err != nil {
-			return nil, 0, &invalidPath{quoted: strconv.Quote(diagnostic.Truncate(e.path, 200)), why: err.Error()}
+			return nil, 0, invalidExpression(e, err)
 		}
+		match.WasExact = match.Type == v1alpha1.PathExact
 		match.Type = v1alpha1.PathRegularExpression
 		match.Value = expression.String()
 		groups = expression.Pattern.MaxCap()
-	case e.isExact():
-		match.Type = v1alpha1.PathExact
-	}
-
-	if e.form == formPlain {
-		match.RedirectToSlash = strings.HasSuffix(e.path, "/") && strings.Trim(e.path, "/") != ""
-	} else {
-		match.Rank = int32(len(e.path))
-		match.TieBreaker = e.path
 	}
 	return match, groups, nil
 }

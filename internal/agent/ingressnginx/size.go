@@ -20,6 +20,8 @@ const (
 	// hostBytes and ruleBytes are the encoded sizes without hostnames, paths and annotations.
 	hostBytes = 256
 	ruleBytes = 160
+	// rankBytes is that of the fields that place a path among regular expressions, without the path.
+	rankBytes = 80
 	// compressionBytes is the largest encoded size of RouteRule.Compression.
 	compressionBytes = 56
 	// cipherSuiteBytes is that of an entry of VirtualHost.CipherSuites, with the name of the field.
@@ -119,7 +121,11 @@ func (t *translation) routeBytes(in Input) int64 {
 	}
 	var locations int64
 	for _, l := range s.locations {
-		locations += int64(common + len(l.path.Value) + l.encodedSize())
+		size := int64(common + len(l.path.Value) + l.encodedSize())
+		if l.final {
+			size *= 2 // Its rank can depend on the style of the host's paths.
+		}
+		locations += size
 	}
 	if s.appRoot != nil {
 		locations += int64(common + s.appRoot.encodedSize())
@@ -139,14 +145,20 @@ func (t *translation) routeBytes(in Input) int64 {
 	byHost := map[string]int64{}
 	for _, e := range entries(in.Main) {
 		size := common + answers + (1+len(s.answers))*len(e.path)
-		if in.Hosts[e.host].regex || s.rule.Affinity != nil {
-			size += 2 * len(e.literalPath()) // The path is repeated as the tie breaker, and in a cookie.
+		if !e.isAlwaysPlain() {
+			size += (1 + len(s.answers)) * (rankBytes + len(e.path)) // The path is repeated as the tie breaker.
+		}
+		if s.rule.Affinity != nil {
+			size += len(e.literalPath()) // A cookie has the path too.
 		}
 		if _, diverted := t.diverted[e.hostPath()]; diverted {
 			// The variants replace the rule of the main Ingress.
-			size += ruleBytes - common + variants + len(s.splits)*len(e.path)
+			size += ruleBytes - common + variants + len(s.splits)*(rankBytes+2*len(e.path))
 		} else if in.Canary != nil {
 			size = ruleBytes + len(e.path) // planHosts also repeats the entries for which the canary has no rule.
+		}
+		if !e.isAlwaysPlain() && s.mayDifferAsExpression(in, e) {
+			size *= 2
 		}
 
 		if e.isDefaultBackend() {
@@ -198,9 +210,9 @@ func (t *translation) limitNeighbors(in Input) Hosts {
 		return in.Hosts
 	}
 
-	in.Hosts = in.Hosts.withoutGrowth(in.Main)
+	in.Hosts = in.Hosts.withoutGrowth()
 	if fits(in) {
-		t.problems.Add(feedback.ReasonSettingIgnored, "The aliases, server snippets and regular expressions of other Ingresses "+
+		t.problems.Add(feedback.ReasonSettingIgnored, "The aliases and server snippets of other Ingresses "+
 			"with the same host do not apply to this one, because it would become too large; split it")
 	}
 	return in.Hosts

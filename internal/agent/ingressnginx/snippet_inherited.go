@@ -91,17 +91,26 @@ func (s *settings) inherit(field **v1alpha1.HeaderChanges, outer *v1alpha1.Heade
 
 	kept = slices.Concat(kept, replacedNames(*field))
 	isKept := func(name string) bool { return hasName(kept, name) }
-	hasKeptName := func(h v1alpha1.Header) bool { return isKept(h.Name) }
 
 	return s.editHeaders(field, func(changes *v1alpha1.HeaderChanges) {
 		changes.Remove = append(changes.Remove, slices.DeleteFunc(slices.Clone(outer.Remove), isKept)...)
-		changes.Set = append(changes.Set, slices.DeleteFunc(slices.Clone(outer.Set), hasKeptName)...)
+		for _, header := range outer.Set {
+			if !isKept(header.Name) {
+				changes.Set = append(changes.Set, asInherited(header))
+			}
+		}
 		for _, header := range outer.Add {
-			if !hasKeptName(header) && !slices.Contains(changes.Add, header) {
-				changes.Add = append(changes.Add, header)
+			isAdded := slices.Contains(changes.Add, header) || slices.Contains(changes.Add, asInherited(header))
+			if !isKept(header.Name) && !isAdded {
+				changes.Add = append(changes.Add, asInherited(header))
 			}
 		}
 	})
+}
+
+func asInherited(h v1alpha1.Header) v1alpha1.Header {
+	h.Inherited = true
+	return h
 }
 
 // replacedNames returns the headers that changes sets or removes, in lower case. changes may be nil.

@@ -24,6 +24,9 @@ const (
 	rankAppRoot      = lb.RankBeforeExact
 	rankFinalPrefix  = 3 * maxPath
 	rankExpression   = 2 * maxPath
+
+	// denialTieBreaker sorts after every path, so that a denial precedes the paths with its rank.
+	denialTieBreaker = "~"
 )
 
 // finalLookahead matches an expression that ends by excluding a word, as in /\.(?!well-known).*
@@ -182,22 +185,42 @@ func splitLocation(args []string) (modifier, path string) {
 func (s *settings) locationRules(host mergedHost, paths []entry) []v1alpha1.RouteRule {
 	var rules []v1alpha1.RouteRule
 	for _, l := range s.locations {
-		if host.regex && l.losesToExpressions() {
-			// nginx never reaches it, because even the path "/" is an expression.
-			if !l.denies() {
-				continue
-			}
+		if host.regex && l.losesToExpressions() && l.denies() {
 			s.differ(DifferenceUnreachableDenial)
 		}
-
-		// Only a longer prefix wins over a final one. A host with expressions has no prefixes.
-		isLonger := func(e entry) bool { return len(e.path) > len(l.prefix) && strings.HasPrefix(e.path, l.prefix) }
-		if l.final && (host.regex || !slices.ContainsFunc(paths, isLonger)) {
-			l.path.Rank = int32(rankFinalPrefix + min(len(l.prefix), maxPath-1))
+		for _, path := range l.matches(host, paths) {
+			rules = append(rules, s.serverReplyRule(l.reply, &path))
 		}
-		rules = append(rules, s.serverReplyRule(l.reply, &l.path))
 	}
 	return rules
+}
+
+// matches returns the path of the location for each style that its host can have, or once if they are the same.
+func (l fixedLocation) matches(host mergedHost, paths []entry) []v1alpha1.PathMatch {
+	if l.denies() {
+		l.path.TieBreaker = denialTieBreaker
+	}
+	plain, final := l.path, l.path
+	plain.OnlyAmong = v1alpha1.PlainPaths
+	final.Rank = int32(rankFinalPrefix + min(len(l.prefix), maxPath-1))
+
+	// Among expressions, nginx never reaches a prefix that is not final, because even the path "/" is an expression.
+	isUnreachable := l.losesToExpressions() && !l.denies()
+	// Only a longer prefix wins over a final one. A host with expressions has no prefixes.
+	isLonger := func(e entry) bool { return len(e.path) > len(l.prefix) && strings.HasPrefix(e.path, l.prefix) }
+
+	switch {
+	case isUnreachable && host.ownRegex:
+		return nil
+	case isUnreachable:
+		return []v1alpha1.PathMatch{plain}
+	case !l.final:
+		return []v1alpha1.PathMatch{l.path}
+	case host.ownRegex || !slices.ContainsFunc(paths, isLonger):
+		return []v1alpha1.PathMatch{final}
+	}
+	final.OnlyAmong = v1alpha1.ExpressionPaths
+	return []v1alpha1.PathMatch{plain, final}
 }
 
 func (l fixedLocation) losesToExpressions() bool { return l.prefix != "" && !l.final }

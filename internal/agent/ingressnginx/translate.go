@@ -133,7 +133,10 @@ func (t *translation) reportPathsWithoutMain(in Input) {
 // addHost builds the virtual host for one hostname of the Ingress, with its rules and TLS settings, and adds it to
 // t.hosts. A canary omits the hosts on which it has no rules.
 func (t *translation) addHost(in Input, plan hostPlan) {
-	host := v1alpha1.VirtualHost{AliasOf: plan.aliasOf, Certificate: certificateFor(in, plan.name)}
+	host := v1alpha1.VirtualHost{AliasOf: plan.aliasOf, Inherited: plan.inherited, Certificate: certificateFor(in, plan.name)}
+	host.Rejected = t.rejected
+	needsExpressions := func(e entry) bool { return !e.isDefaultBackend() && in.Hosts[e.host].ownRegex }
+	host.PathsAreExpressions = in.Canary == nil && slices.ContainsFunc(plan.paths, needsExpressions)
 	host.Rules = t.withClientAuth(in, plan, t.hostRules(in, plan))
 	if in.Canary != nil && len(host.Rules) == 0 {
 		return
@@ -175,7 +178,7 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	// A canary has only rules with backends. The Route of its main Ingress holds the answers.
 	var rules, denial []v1alpha1.RouteRule
 	if in.Canary == nil {
-		rules = slices.Concat(t.hostAnswerRules(host), t.appRootRules(paths), t.locationRules(in.Hosts[plan.original()], paths))
+		rules = t.serverRules(host, in.Hosts[plan.original()], paths)
 		for i := range rules {
 			rules[i].RedirectToHTTPS = rules[i].RedirectToHTTPS && redirects
 		}
@@ -183,36 +186,19 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	if t.lostDenial {
 		denial = t.denial()
 	}
+
+	site := pathSite{host: host, hasRoot: hasRoot, redirects: redirects}
 	for _, e := range paths {
 		if _, diverted := t.diverted[e.hostPath()]; in.Canary != nil && !diverted {
 			continue
 		}
-
-		rule, invalid := t.ruleFor(e)
-		if invalid != nil {
+		if _, invalid := t.ruleFor(e); invalid != nil {
 			denial = t.dropPath(plan.name, invalid)
 			continue
 		}
-		if t.hasLocationFor(e) {
-			continue
-		}
 
-		answers, complete := t.answerRules(host, hasRoot, e, rule)
-		if in.Canary == nil {
-			for _, answer := range answers {
-				answer.RedirectToHTTPS = answer.RedirectToHTTPS && redirects
-				t.addDenialPages(in, &answer, e)
-				if answer.Path == rule.Path { // The others can match outside e.
-					t.exempt(in.Class, &answer, e)
-				}
-				rules = append(rules, answer)
-			}
-		}
-		if !complete {
-			rule.RedirectToHTTPS = redirects
-			t.exempt(in.Class, &rule, e)
-			rules = append(rules, t.backendRules(in, rule, e)...)
-		}
+		build := func(e entry) []v1alpha1.RouteRule { return t.pathRules(in, site, e) }
+		rules = append(rules, t.inBothStyles(in, e, build)...)
 	}
 	if len(rules) > maxItems {
 		denial = t.dropExcessRules(plan.name)
@@ -221,6 +207,52 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 	// The denial comes first, so that it is never cut off.
 	rules = slices.Concat(denial, rules)
 	return rules[:min(len(rules), maxItems)]
+}
+
+// serverRules returns the responses and redirects that apply to all Ingresses of a host. A rejected Ingress keeps
+// only its denials, because the others could answer in place of a restricted path.
+func (t *translation) serverRules(host string, merged mergedHost, paths []entry) []v1alpha1.RouteRule {
+	rules := slices.Concat(t.hostAnswerRules(host), t.appRootRules(paths), t.locationRules(merged, paths))
+	if !t.rejected {
+		return rules
+	}
+	return slices.DeleteFunc(rules, func(rule v1alpha1.RouteRule) bool { return !translate.RefusesAll(&rule) })
+}
+
+// pathSite holds what the rules for all paths of one hostname have in common.
+type pathSite struct {
+	// host is the result of conditionHost, and hasRoot that of answersCoverRoot.
+	host    string
+	hasRoot bool
+	// redirects is true if plain HTTP is redirected to HTTPS.
+	redirects bool
+}
+
+// pathRules returns the responses, redirects and forwarding rules for one valid path of an Ingress.
+func (t *translation) pathRules(in Input, site pathSite, e entry) (rules []v1alpha1.RouteRule) {
+	if t.hasLocationFor(e) {
+		return nil
+	}
+
+	rule, _ := t.ruleFor(e)
+	answers, complete := t.answerRules(site.host, site.hasRoot, e, rule)
+	if in.Canary == nil {
+		for _, answer := range answers {
+			answer.RedirectToHTTPS = answer.RedirectToHTTPS && site.redirects
+			t.addDenialPages(in, &answer, e)
+			if answer.Path == rule.Path { // The others can match outside e.
+				t.exempt(in.Class, &answer, e)
+			}
+			rules = append(rules, answer)
+		}
+	}
+	if complete {
+		return rules
+	}
+
+	rule.RedirectToHTTPS = site.redirects
+	t.exempt(in.Class, &rule, e)
+	return append(rules, t.backendRules(in, rule, e)...)
 }
 
 // answerRules returns the rules with which the proxies respond or redirect instead of the backend of the path e,

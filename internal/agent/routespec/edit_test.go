@@ -180,7 +180,9 @@ const restrictedSpec = `className: public, loadBalancer: edge,
     block: {sourceRanges: [10.2.0.0/16], userAgents: [crawler], referers: [spam]},
     passthrough: [{backend: web, weight: 1}],
     rules: [{
-      path: {type: Prefix, value: /admin, redirectToSlash: true, tieBreaker: /admin, rank: 9}, method: GET,
+      path: {type: Prefix, value: /admin, redirectToSlash: true, tieBreaker: /admin, rank: 9,
+        amongExpressions: true, onlyAmong: Expressions, wasExact: true},
+      method: GET,
       headers: [{name: a, value: b, regularExpression: true}], queryParams: [{name: a, value: b, regularExpression: true}],
       backend: web, sourceRanges: [10.0.0.0/8], deniedSourceRanges: [10.1.0.0/16], clientAuth: true, satisfyAny: true,
       basicAuth: {realm: Shop, credentials: users},
@@ -193,6 +195,9 @@ const restrictedSpec = `className: public, loadBalancer: edge,
 
 // harmlessFields returns the fields of a RouteSpec that do not decide which clients reach a backend.
 func harmlessFields() (paths []string) {
+	// These change only together with the hostnames or the rules.
+	paths = []string{"VirtualHosts.Inherited", "VirtualHosts.PathsAreExpressions", "VirtualHosts.Rejected"}
+
 	share := []string{"Weight", "Priority", "RequestHeaders", "ResponseHeaders"}
 	for parent, names := range map[string][]string{
 		"":                          {"Precedence", "UnlistedHosts"},
@@ -202,11 +207,12 @@ func harmlessFields() (paths []string) {
 		"VirtualHosts.Rules.Split.": share,
 		"VirtualHosts.Rules.": {
 			"Redirect", "Response", // They exclude Backend and Split, whose removal counts.
-			"BufferBody", "Percent", "Affinity", "Retry", "Mirrors", "MirrorHostname", "ErrorPages", "RequestHeaders", "ResponseHeaders",
+			"BufferBody", "GRPCWeb", "Percent", "Affinity", "Retry", "Mirrors", "MirrorHostname", "ErrorPages", "RequestHeaders", "ResponseHeaders",
 			"ResponseRewrites", "RedirectToHTTPS", "RewritePath", "RewritePrefix", "RewriteHostname", "Timeout", "IdleTimeout",
 			"MaxBodyBytes", "ClientLimits", "CORS", "Compression", "ToMain",
 			"ExternalAuth.SetHeaders.SkipErrors", // It applies only to responses.
-			"BasicAuth.CredentialsVersion",       // The passwords take effect without the Route.
+			"ExternalAuth.SetHeaders.Inherited",
+			"BasicAuth.CredentialsVersion", // The passwords take effect without the Route.
 		},
 	} {
 		for _, name := range names {

@@ -50,11 +50,28 @@ func TestCheckTranslatesConfigMap(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			r := Check(readText(t, shop+controllerYAML(`proxy-body-size: "0", `+test.data)+configMapYAML("headers", "X-A: b")))
-			if got := fieldsOf(writtenSpec(t, r, "fairlead-nginx")); !maps.Equal(got, fieldsOf(want)) {
-				t.Errorf("got %v with %+v, want %v", got, r.Classes, fieldsOf(want))
+			wantFields := fieldsOf(want)
+			wantFields["defaultAnnotations."+nginxPrefix+"proxy-body-size"] = "1m"
+
+			r := Check(readText(t, shop+controllerYAML(test.data)+configMapYAML("headers", "X-A: b")))
+			if got := fieldsOf(writtenSpec(t, r, "fairlead-nginx")); !maps.Equal(got, wantFields) {
+				t.Errorf("got %v with %+v, want %v", got, r.Classes, wantFields)
 			}
 			wantStates(t, r.Hosts, map[string]State{"shop.test": Ready})
+		})
+	}
+}
+
+func TestCheckNamesUploadsThatLoseTheirLength(t *testing.T) {
+	shop := ingressYAML("a/shop", "fairlead.dev/target-type: Pod", "shop.test")
+	for data, want := range map[string]State{
+		`proxy-body-size: 2m`:  Ready,
+		`proxy-body-size: 8m`:  Changes,
+		`proxy-body-size: "0"`: Changes,
+		`proxy-body-size: "0", proxy-request-buffering: "off"`: Ready,
+	} {
+		t.Run(data, func(t *testing.T) {
+			wantStates(t, Check(readText(t, shop+controllerYAML(data))).Hosts, map[string]State{"shop.test": want})
 		})
 	}
 }

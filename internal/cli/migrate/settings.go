@@ -178,9 +178,8 @@ func (c *class) translateRedirects() {
 // retries, into default annotations of the class. It sets nginx's default body limit of 1m explicitly.
 func (c *class) translateProxying() {
 	value := c.controller.value
-	if size := cmp.Or(value("proxy-body-size"), "1m"); size != "0" {
-		c.translate("proxy-body-size", setDefault("proxy-body-size", size))
-	}
+	// The value 0 is also Fairlead's default, but the check of each host needs it to report DifferenceLostLength.
+	c.translate("proxy-body-size", setDefault("proxy-body-size", cmp.Or(value("proxy-body-size"), "1m")))
 	for _, key := range []string{"proxy-connect-timeout", "proxy-next-upstream-tries"} {
 		c.translate(key, setDefault(key, c.number(key)))
 	}

@@ -45,6 +45,10 @@ func reasonText(reason string) string {
 		return "A ready Pod, one port of a Service or one backend of a route is unreachable or ejected, while another works; check the Pods behind the target that the message names, and their NetworkPolicies."
 	case "BackendMissing":
 		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
+	case "CertificateExpired":
+		return "A certificate has expired, and is still served; renew it in its Secret."
+	case "CertificateExpiring":
+		return "A certificate has less than 14 days and less than a sixth of its lifetime left; renew it in its Secret."
 	case "CheckpointWriteFailed":
 		return "The proxy cannot save its configuration to disk, so drains and address releases are blocked; free disk space or fix the error in the message."
 	case "ClassNotAllowed":

@@ -51,22 +51,22 @@ type Candidate struct {
 
 // Verdict is the decision about a Route.
 type Verdict struct {
-	// Route is the version to serve, or nil. Of a rejected Route, it has only rules that refuse requests.
+	// Route is the variant to serve, or nil. Of a rejected Route, it has only rules that refuse requests.
 	Route *lb.Route
 	// Rejection states why the Route does not fit, and the fix. It is empty if the Route is admitted.
 	Rejection string
-	// Warning states why some hosts of an admitted Route refuse all requests, or is empty.
+	// Warning states why a part of an admitted Route is not served, or is empty.
 	Warning string
 }
 
 type entry struct {
 	Candidate
-	measurement measurement
-	// footprint is the result of measurement that was last used, or nil.
+	// alone is the Route as it is served if no other one affects it. variants caches some other forms.
+	alone    *variant
+	variants map[string]*variant
+	// footprint is what Admission.tracker holds for the Route, or nil.
 	footprint *footprint
 	verdict   Verdict
-	// refusals is computed when it is first needed.
-	refusals func() []refusal
 }
 
 // Admission decides which Routes of one tenant fit in its budget on one pool of proxies. The decisions
@@ -80,6 +80,8 @@ type Admission struct {
 	stale   bool
 	// withShare counts the entries that must fit into the share of their namespace.
 	withShare int
+	// shared relates the entries that can change each other.
+	shared sharedHosts
 }
 
 // NewAdmission returns an Admission without Routes and with the default budget.
@@ -123,18 +125,18 @@ func (a *Admission) Set(c Candidate) {
 	}
 
 	a.Delete(c.Route.Name)
-	e := &entry{Candidate: c, measurement: newMeasurement(c.Route, c.Ports), verdict: Verdict{Route: c.Route}}
-	e.refusals = lazyRefusals(c.Route, c.Ports)
+	e := newEntry(c)
 	a.entries[c.Route.Name] = e
 	a.countShare(e, 1)
+	a.shared.count(c.Route, 1)
 
-	if a.tracker == nil {
+	if a.tracker == nil || a.shared.involves(c.Route) {
 		a.invalidate()
 		return
 	}
-	e.footprint = e.measurement.analyzed()
-	rejection, _ := a.admit(a.tracker, e, a.limit.bytes)
-	if rejection != "" || a.tracker.work > a.maxWork() || a.sharesMatter(a.tracker) {
+	e.footprint = e.alone.measurement.analyzed()
+	fits := slowPart(e.footprint) == "" && a.tracker.tryAdd(e.footprint, a.limit).within(a.limit)
+	if !fits || a.tracker.work > a.maxWork() || a.sharesMatter(a.tracker) {
 		a.invalidate()
 	}
 }
@@ -162,11 +164,12 @@ func (a *Admission) Delete(name string) {
 	delete(a.entries, name)
 	a.countShare(old, -1)
 
-	if a.tracker == nil {
+	if a.tracker == nil || a.shared.involves(old.Route) {
 		a.invalidate()
 	} else {
 		a.tracker.remove(old.footprint)
 	}
+	a.shared.count(old.Route, -1)
 }
 
 // Verdict returns the result of the last call to Decide for a Route. It is zero for an unknown Route.
@@ -185,28 +188,33 @@ func (a *Admission) Decide() (changed []string) {
 	}
 	a.stale = false
 
-	d := &decision{tracker: newTracker(), verdicts: map[*entry]Verdict{}, held: map[string]int64{}, workLeft: a.maxWork()}
+	d := newDecision(a.maxWork())
 	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
-	var admitted, rejected []*entry
-	for _, e := range ordered {
-		e.footprint = d.footprintOf(e.measurement)
-		rejection := a.admitUnlessExhausted(d, e)
-		if rejection == "" {
-			admitted = append(admitted, e)
-			d.verdicts[e] = Verdict{Route: e.Route}
-		} else {
+	var rejected []*entry
+	for i, e := range ordered {
+		if e.Standing == Waiting && i > 0 && ordered[i-1].Standing != Waiting {
+			d.addInherited(withInheritedHosts, a.limit) // A new Route must not displace hosts that are already served.
+		}
+		if rejection := a.admitUnlessExhausted(d, e); rejection != "" {
 			rejected = append(rejected, e)
 			d.verdicts[e] = Verdict{Rejection: rejection}
 		}
 	}
+	d.addInherited(withInheritedHosts, a.limit)
+	incomplete := d.addInherited(withAllInherited, a.limit)
 
-	if len(rejected) > 0 || d.workLeft < 0 {
-		d.failClosed(admitted, rejected, a.limit)
-	} else if !a.sharesMatter(d.tracker) {
-		a.tracker = d.tracker
+	restricting := d.requestRestrictingExpressions(ordered)
+	if len(rejected)+len(incomplete) > 0 || restricting || d.workLeft < 0 {
+		d.failClosed(rejected, incomplete, a.limit)
+	} else {
+		d.serveAdmitted()
+		if !a.sharesMatter(d.tracker) {
+			a.tracker = d.tracker
+		}
 	}
 
 	for _, e := range ordered {
+		e.footprint = d.served[e].footprint
 		if !reflect.DeepEqual(e.verdict, d.verdicts[e]) {
 			e.verdict = d.verdicts[e]
 			changed = append(changed, e.Route.Name)
@@ -223,6 +231,32 @@ type decision struct {
 	workLeft    int64
 	// held has the bytes that the admitted Routes of each namespace have added.
 	held map[string]int64
+	// admitted holds the Routes that fit, in order, and served what the tracker holds for each.
+	admitted []*entry
+	served   map[*entry]placement
+	// analyzed holds the variants whose analysis has been subtracted from workLeft.
+	analyzed map[*variant]bool
+
+	neighbors
+}
+
+func newDecision(maxWork int64) *decision {
+	return &decision{
+		tracker:   newTracker(),
+		verdicts:  map[*entry]Verdict{},
+		workLeft:  maxWork,
+		held:      map[string]int64{},
+		served:    map[*entry]placement{},
+		analyzed:  map[*variant]bool{},
+		neighbors: newNeighbors(),
+	}
+}
+
+// serveAdmitted sets the verdicts of the admitted Routes.
+func (d *decision) serveAdmitted() {
+	for _, e := range d.admitted {
+		d.verdicts[e] = Verdict{Route: d.served[e].route}
+	}
 }
 
 func compareEntries(a, b *entry) int {
@@ -238,52 +272,117 @@ func (a *Admission) admitUnlessExhausted(d *decision, e *entry) (rejection strin
 	}
 
 	before := d.tracker.totalBytes()
-	maxBytes := a.limit.bytes
+	limit := a.limit
 	if e.needsShare() {
 		others := before - d.held[e.Namespace]
-		maxBytes = min(maxBytes, others+fairuse.QuotaShare(a.limit.bytes, others, mebibyte))
+		limit.bytes = min(limit.bytes, others+fairuse.QuotaShare(a.limit.bytes, others, mebibyte))
 	}
 
-	rejection, affected := a.admit(d.tracker, e, maxBytes)
-	if rejection == "" {
+	rejection = a.admit(d, e, limit)
+	switch {
+	case rejection == "":
 		d.held[e.Namespace] += d.tracker.totalBytes() - before
 		return ""
-	}
-	d.wastedHosts += affected
-	if d.workLeft < 0 {
+	case d.workLeft < 0:
 		return notAnalyzed
 	}
 	return rejection
 }
 
-// admit adds e to tr, or returns why it does not fit. maxBytes limits the sum of all Routes in tr. affected is
-// the number of hosts that it computed. The messages quote no totals, so that a change to one Route does not
-// change the status of others.
-func (a *Admission) admit(tr *tracker, e *entry, maxBytes int64) (rejection string, affected int) {
-	if e.footprint.slowestRewrite > maxRewriteTime {
-		return fmt.Sprintf("the rules are not served because rewriting one path could take more than %v; "+
-			"simplify the regular expression of the rewrite", maxRewriteTime), 0
+// admit adds e to the decision, together with the changes that it causes in the Routes that are already admitted.
+// If the result exceeds limit, it changes nothing and returns why. The messages quote no totals, so that a change
+// to one Route does not change the status of others.
+func (a *Admission) admit(d *decision, e *entry, limit cost) (rejection string) {
+	switched, affected := d.switchToExpressions(e)
+	own := d.place(e, withoutInherited)
+	if rejection := slowPart(own.footprint); rejection != "" {
+		d.restorePlainPaths(switched)
+		return rejection
 	}
 
-	if e.footprint.slowestBlock > maxBlockTime {
-		return "the rules are not served because " + errSlowBlock.Error(), 0
+	changes := []placement{own}
+	for _, neighbor := range affected {
+		changes = append(changes, d.place(neighbor, d.served[neighbor].inheritance))
 	}
+	result := d.tryPlacements(changes, limit)
+	if result.within(limit) {
+		d.admitted = append(d.admitted, e)
+		d.record(e)
+		return ""
+	}
+	d.restorePlainPaths(switched)
 
-	result := tr.tryAdd(e.footprint, cost{maxBytes, a.limit.time})
+	start := "the rules are not served because "
+	if len(affected) > 0 {
+		start += "they turn the paths of other Ingresses with the same host into regular expressions, and "
+	}
 	switch {
-	case result.time > a.limit.time:
-		rejection = fmt.Sprintf("the rules are not served because matching one request for %s could take more than %v; "+
+	case result.time > limit.time:
+		return start + fmt.Sprintf("matching one request for %s could take more than %v; "+
 			"use fewer rules for that host, restrict fewer long paths, "+
 			"and avoid regular expressions such as .*a.{50}",
-			result.slowestHost, a.limit.time)
+			result.slowestHost, limit.time)
 	case result.bytes > a.limit.bytes:
-		rejection = fmt.Sprintf("the rules are not served because this cluster's routes would need more than %d MiB in each proxy; "+
+		return start + fmt.Sprintf("this cluster's routes would need more than %d MiB in each proxy; "+
 			"use fewer hosts, paths or ports (each host repeats the rules of its wildcards), "+
 			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", a.limit.bytes>>20)
-	case result.bytes > maxBytes:
-		rejection = fmt.Sprintf("the rules are not served because namespace %s has used up its share of the %d MiB "+
-			"for this cluster's routes in each proxy; use fewer hosts, paths or ports, "+
-			"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", e.Namespace, a.limit.bytes>>20)
 	}
-	return rejection, result.affected
+	return start + fmt.Sprintf("namespace %s has used up its share of the %d MiB "+
+		"for this cluster's routes in each proxy; use fewer hosts, paths or ports, "+
+		"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB", e.Namespace, a.limit.bytes>>20)
+}
+
+// slowPart returns why a Route is too slow even without any other, or "".
+func slowPart(f *footprint) (rejection string) {
+	switch {
+	case f.slowestRewrite > maxRewriteTime:
+		return fmt.Sprintf("the rules are not served because rewriting one path could take more than %v; "+
+			"simplify the regular expression of the rewrite", maxRewriteTime)
+	case f.slowestBlock > maxBlockTime:
+		return "the rules are not served because " + errSlowBlock.Error()
+	}
+	return ""
+}
+
+// placement is a variant of a Route, with the footprint that the tracker holds for it.
+type placement struct {
+	entry *entry
+	*variant
+	inheritance inheritance
+	footprint   *footprint
+}
+
+// tryPlacements replaces what the tracker holds for some Routes, unless the result exceeds limit. It returns
+// the usage that does, or else the final one.
+func (d *decision) tryPlacements(next []placement, limit cost) (result usage) {
+	var previous []*footprint
+	affected := 0
+	for _, p := range next {
+		if f := d.served[p.entry].footprint; f != nil {
+			previous = append(previous, f)
+			affected += d.tracker.change(f, -1).affected
+		}
+	}
+
+	for i, p := range next {
+		result = d.tracker.tryAdd(p.footprint, limit)
+		affected += result.affected
+		if result.within(limit) {
+			continue
+		}
+
+		for _, added := range next[:i] {
+			d.tracker.remove(added.footprint)
+		}
+		for _, f := range previous {
+			d.tracker.change(f, 1)
+		}
+		d.wastedHosts += affected
+		return result
+	}
+
+	for _, p := range next {
+		d.served[p.entry] = p
+	}
+	return result
 }

@@ -356,14 +356,15 @@ func TestDeletedRouteHasNoVerdict(t *testing.T) {
 func TestRejectedRoutesExhaustADecision(t *testing.T) {
 	a := NewAdmission()
 	a.SetLimit(1 << 20)
-	d := &decision{held: map[string]int64{}, tracker: newTracker(), wastedHosts: maxWastedHosts}
+	d := newDecision(a.maxWork())
+	d.wastedHosts = maxWastedHosts
 
 	for i, step := range []struct {
 		rules int
 		want  string
 	}{{1, ""}, {1, ""}, {256, "MiB"}, {1, "too many other routes"}} {
 		route := routeWith(lb.VirtualHost{Name: "a.test", Rules: prefixes(step.rules)})
-		got := a.admitUnlessExhausted(d, &entry{footprint: measure(route, bothPorts)})
+		got := a.admitUnlessExhausted(d, newEntry(Candidate{Route: route, Ports: bothPorts}))
 		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) {
 			t.Errorf("Route %d: got the rejection %q, want %q", i, got, step.want)
 		}

@@ -38,12 +38,17 @@ func newMeasurement(route *lb.Route, ports Ports) measurement {
 }
 
 // footprintOf returns the analyzed footprint as long as the tenant can afford that.
-func (d *decision) footprintOf(m measurement) *footprint {
+func (d *decision) footprintOf(v *variant) *footprint {
+	if d.analyzed[v] {
+		return v.measurement.analyzed()
+	}
 	if d.workLeft >= 0 {
-		d.workLeft -= m.analyzed().work
+		d.workLeft -= v.measurement.analyzed().work
 	}
 	if d.workLeft < 0 {
-		return m.worstCase()
+		return v.measurement.worstCase()
 	}
-	return m.analyzed()
+
+	d.analyzed[v] = true
+	return v.measurement.analyzed()
 }

@@ -10,6 +10,7 @@
 //	footprint.go   the cost of one Route on its own
 //	tracker.go     the cost of several Routes, which inherit each other's rules
 //	admission.go   which Routes fit
+//	neighbors.go   what the Routes of a host change in each other, and who pays for that
 //	refusal.go     what replaces a Route that does not fit
 //	endpoints.go   how many targets each backend can use
 //	growth.go      the bytes that a rule adds to one request and its response

@@ -373,12 +373,12 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 	return rules, denials
 }
 
-// extraRoutes returns the cost of buffering bodies, and of the routes for CORS and final slashes. route is the cost of the
-// rule's main route.
+// extraRoutes returns the cost of buffering or translating bodies, and of the routes for CORS and final slashes. route is
+// the cost of the rule's main route.
 func extraRoutes(rule *lb.Rule, route cost) (extra cost) {
 	variant := route.plus(cost{itemBytes, conditionTime}.times(2))
 	forwards := len(rule.Destinations()) > 0
-	if rule.BufferBody && forwards {
+	if (rule.BufferBody || rule.GRPCWeb) && forwards {
 		extra = extra.plus(cost{itemBytes, conditionTime})
 	}
 	if rule.RedirectToSlash {

@@ -13,19 +13,13 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// refusal is a replacement for a rejected Route.
-type refusal struct {
-	route       *lb.Route
-	measurement measurement
-}
-
 // mustBeReplaced reports whether omitting a rule could expose its requests.
 func mustBeReplaced(rule *lb.Rule) bool { return !rule.Canary && rule.Restricted() }
 
-// lazyRefusals returns a function that returns the replacements for a Route, the most precise first.
-// There are none if the Route restricts nothing.
-func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
-	return sync.OnceValue(func() []refusal {
+// lazyRefusals returns a function that returns the replacements for a rejected Route (refusals), the most precise
+// first. There are none if the Route restricts nothing.
+func lazyRefusals(route *lb.Route, ports Ports) func() []*variant {
+	return sync.OnceValue(func() []*variant {
 		byRule := refuseRules(route)
 		if len(byRule.Hosts)+len(byRule.Unserved) == 0 {
 			return nil
@@ -43,7 +37,7 @@ func lazyRefusals(route *lb.Route, ports Ports) func() []refusal {
 		// Without the tenant's paths, the analysis is always affordable.
 		hosts := newMeasurement(&byHost, ports)
 		hosts.worstCase = hosts.analyzed
-		return []refusal{{byRule, newMeasurement(byRule, ports)}, {&byHost, hosts}}
+		return []*variant{{route: byRule, measurement: newMeasurement(byRule, ports)}, {route: &byHost, measurement: hosts}}
 	})
 }
 
@@ -85,17 +79,18 @@ func refuseHost(host *lb.VirtualHost) {
 	host.Rules = []*lb.Rule{lb.DenyHost(host.Rules[0].Tenant, host.Rules[0].Route)}
 }
 
-// failClosed keeps the admitted Routes from serving what the rejected ones restrict. The replacements can
-// exceed the limit by a quarter, so that they also fit if the admitted Routes have used it up.
-func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
+// failClosed sets the verdicts if not everything is valid and fits. It keeps the admitted Routes from serving what
+// the rejected ones restrict. The replacements can exceed the limit by a quarter, so that they also fit if the
+// admitted Routes have used it up. incomplete holds the admitted Routes that lack their inherited parts.
+func (d *decision) failClosed(rejected, incomplete []*entry, limit cost) {
 	limit = limit.plus(cost{limit.bytes / 4, limit.time / 4})
 	unprotected := unprotectedHosts{
 		names:    map[hostKey]string{},
 		patterns: map[hostKey]string{},
-		owners:   ownersOf(slices.Concat(admitted, rejected)),
+		owners:   ownersOf(slices.Concat(d.admitted, rejected)),
 	}
 	for _, e := range rejected {
-		refusals := e.refusals()
+		refusals := d.variantOf(e, withoutInherited).refusals()
 		if len(refusals) == 0 {
 			continue
 		}
@@ -108,23 +103,29 @@ func (d *decision) failClosed(admitted, rejected []*entry, limit cost) {
 		}
 	}
 
+	d.extendRestrictions(limit, unprotected)
+	d.serveAdmitted()
+	for _, e := range incomplete {
+		d.verdicts[e] = Verdict{Route: d.served[e].route, Warning: inheritedPartsOmitted}
+	}
+
 	if len(unprotected.names) == 0 {
 		return
 	}
-	for _, e := range admitted {
-		d.verdicts[e] = unprotected.refuseIn(e.Route)
+	for _, e := range d.admitted {
+		d.verdicts[e] = unprotected.refuseIn(d.verdicts[e])
 	}
 }
 
 // firstThatFits charges the budget for the first of the refusals that fits within limit, and returns its Route.
 // Refusals are the possible replacements for a Route that exceeds the budget. It returns nil if none fits, or if
 // failed attempts have already cost too much work.
-func (d *decision) firstThatFits(refusals []refusal, limit cost) *lb.Route {
+func (d *decision) firstThatFits(refusals []*variant, limit cost) *lb.Route {
 	for _, r := range refusals {
 		if d.wastedHosts > 2*maxWastedHosts {
 			return nil
 		}
-		result := d.tracker.tryAdd(d.footprintOf(r.measurement), limit)
+		result := d.tracker.tryAdd(d.footprintOf(r), limit)
 		if result.within(limit) {
 			return r.route
 		}
@@ -160,7 +161,7 @@ func ownersOf(entries []*entry) map[hostKey]string {
 // Their requests could fall through to a wildcard or catch-all host, so add also records each such
 // pattern that is in use and has the same owner. refuseIn then makes the admitted Routes refuse all
 // requests for those hosts and patterns.
-func (u unprotectedHosts) add(r refusal, tr *tracker) {
+func (u unprotectedHosts) add(r *variant, tr *tracker) {
 	for key := range r.measurement.worstCase().hosts {
 		u.names[key] = r.route.Name
 		for ancestor := range key.lineage() {
@@ -187,13 +188,14 @@ func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.Listene
 	return u.patterns[key]
 }
 
-// refuseIn returns the verdict for an admitted Route. Its hosts refuse all requests if they could get those of
+// refuseIn completes the verdict for an admitted Route. Its hosts refuse all requests if they could get those of
 // an unprotected host: a restricted host of a rejected Route, for which not even refusing rules fit in the
 // budget.
-func (u unprotectedHosts) refuseIn(route *lb.Route) Verdict {
+func (u unprotectedHosts) refuseIn(verdict Verdict) Verdict {
+	route := verdict.Route
 	out := *route
 	out.Hosts = slices.Clone(route.Hosts)
-	verdict := Verdict{Route: &out}
+	verdict.Route = &out
 	for i := range out.Hosts {
 		host := &out.Hosts[i]
 		key := keyOf(route, host.Name)

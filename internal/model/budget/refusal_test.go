@@ -115,7 +115,7 @@ func TestUnprotectedHostsRecordNoUnusedPatterns(t *testing.T) {
 	for _, name := range []string{"a.b.test", ""} {
 		route := &lb.Route{Name: "heavy", Hosts: onHost(name, denials(1))}
 		u := unprotectedHosts{names: map[hostKey]string{}, patterns: map[hostKey]string{}}
-		u.add(refusal{route, newMeasurement(route, bothPorts)}, newTracker())
+		u.add(newVariant(route, bothPorts), newTracker())
 
 		if len(u.patterns) > 0 {
 			t.Errorf("%q: got the patterns %v, want none", name, u.patterns)

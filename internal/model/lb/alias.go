@@ -161,7 +161,14 @@ func (index aliasIndex) unservedWildcardDenials(alias tenantHost, original strin
 
 // Denials returns an entry for Route.Unserved. It has no rules if v restricts nothing.
 func (v *VirtualHost) Denials() VirtualHost {
-	return VirtualHost{Listener: v.Listener, Name: v.Name, Depth: v.Depth, Owner: v.Owner, Rules: denyRestricted(v.Rules)}
+	return VirtualHost{
+		Listener:  v.Listener,
+		Name:      v.Name,
+		Depth:     v.Depth,
+		Owner:     v.Owner,
+		Inherited: v.Inherited,
+		Rules:     denyRestricted(v.Rules),
+	}
 }
 
 // restrictUnserved adapts the refusing rules in r.Unserved to a data plane, by replacing the matches that it does

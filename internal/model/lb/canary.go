@@ -8,22 +8,30 @@ import "slices"
 
 // pathKey is the same for a canary and its main rule.
 type pathKey struct {
-	pathType PathType
-	path     string
-	fallback bool
+	pathType, writtenAs PathType
+	path                string
+	fallback            bool
 }
 
 func pathKeyOf(r *Rule) pathKey {
-	return pathKey{pathType: r.PathType, path: r.Path, fallback: r.Fallback}
+	key := pathKey{pathType: r.PathType, writtenAs: r.WrittenAs, path: r.Path, fallback: r.Fallback}
+	if r.WrittenAs != "" {
+		key.path = r.TieBreaker // The expression also depends on the rule's restrictions.
+	}
+	return key
 }
 
-// attributeToMainRoutes decides whose metrics and logs show the requests that a canary's Route forwards to the
-// main backends. The canary can have another owner, who must not see them. Each rule with ToMain therefore
-// moves to the Route that serves its path without canaries, or to no Route if there is none. It modifies the
+// attachCanaries relates each canary to its main rule, which serves its path without canaries. It modifies the
 // slice, which must be sorted, but not the rules.
-func attributeToMainRoutes(rules []*Rule) {
-	if !slices.ContainsFunc(rules, func(r *Rule) bool { return r.ToMain }) {
-		return
+//
+// The two rules are in different Routes, so either can be outdated. A canary is omitted unless its main rule would
+// serve the same requests, because it could otherwise open a path that is restricted both before and after an edit.
+//
+// Each rule with ToMain moves to the Route of its main rule. The canary can have another owner, who must not see
+// those requests in metrics and logs.
+func attachCanaries(rules []*Rule) []*Rule {
+	if !slices.ContainsFunc(rules, func(r *Rule) bool { return r.Canary }) {
+		return rules
 	}
 
 	mainRules := map[pathKey]*Rule{}
@@ -32,25 +40,30 @@ func attributeToMainRoutes(rules []*Rule) {
 			mainRules[pathKeyOf(rule)] = rule
 		}
 	}
-	for i, rule := range rules {
-		if rule.ToMain {
-			rules[i] = rule.attributedTo(mainRules[pathKeyOf(rule)])
+
+	kept := rules[:0]
+	for _, rule := range rules {
+		main := mainRules[pathKeyOf(rule)]
+		switch {
+		case !rule.Canary:
+			kept = append(kept, rule)
+		case main == nil || main.RefusesAll() || main.Restricted() && !rule.Restricted():
+		case rule.ToMain:
+			kept = append(kept, rule.attributedTo(main))
+		default:
+			kept = append(kept, rule)
 		}
 	}
+	return kept
 }
 
 // attributedTo returns a copy of the canary rule r whose requests count toward the metrics and logs of the
-// Route of main, which can be nil. It does not copy the actions of main, because the tenant's budget covers
-// only those of r.
+// Route of main. It does not copy the actions of main, because the tenant's budget covers only those of r.
 func (r *Rule) attributedTo(main *Rule) *Rule {
 	moved := *r
-	moved.Route = ""
-	moved.ErrorPages = nil
-	if main == nil {
-		return &moved
-	}
-
 	moved.Route = main.Route
+	moved.ErrorPages = nil
+
 	// A request that gets an error page counts toward the Route of the page's backend.
 	if r.ErrorPages != nil && main.ErrorPages != nil {
 		pages := *r.ErrorPages

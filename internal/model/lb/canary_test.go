@@ -1,6 +1,7 @@
 package lb_test
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -30,7 +31,10 @@ func TestRequestsThatCanaryLeavesBelongToMainRoute(t *testing.T) {
 	} {
 		routes := []lb.Attachment{attach("a", "1", hostWith("a.test", never)), attach(c.tenant, "2", hostWith("a.test", c.rules...))}
 		host := lb.MergeHosts(routes, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }})[0]
-		got := host.Rules[slices.IndexFunc(host.Rules, func(r *lb.Rule) bool { return r.ToMain })]
+		got := &lb.Rule{} // A canary without a main rule is omitted.
+		if i := slices.IndexFunc(host.Rules, func(r *lb.Rule) bool { return r.ToMain }); i >= 0 {
+			got = host.Rules[i]
+		}
 
 		pages := ""
 		if got.ErrorPages != nil {
@@ -42,6 +46,29 @@ func TestRequestsThatCanaryLeavesBelongToMainRoute(t *testing.T) {
 	}
 	if never.Route != "canary" || never.ErrorPages.Backend != never.Backend {
 		t.Errorf("merging changed the canary's own rule to %+v", never)
+	}
+}
+
+func TestOutdatedCanaryIsOmitted(t *testing.T) {
+	restricted, refusing := openRule("main", "/cart"), openRule("main", "/cart").Denied()
+	restricted.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	canary := openRule("canary", "/cart")
+	canary.Canary = true
+
+	for name, c := range map[string]struct {
+		main *lb.Rule
+		want bool
+	}{
+		"open main rule":       {openRule("main", "/cart"), true},
+		"restricted main rule": {restricted, false},
+		"refusing main rule":   {refusing, false},
+		"another path":         {openRule("main", "/"), false},
+	} {
+		routes := []lb.Attachment{attach("a", "1", hostWith("a.test", c.main)), attach("a", "2", hostWith("a.test", canary))}
+		host := lb.MergeHosts(routes, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }})[0]
+		if got := slices.Contains(host.Rules, canary); got != c.want {
+			t.Errorf("%s: the canary is served: %t, want %t", name, got, c.want)
+		}
 	}
 }
 

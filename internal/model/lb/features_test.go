@@ -51,9 +51,9 @@ func checkFieldsNeedFeatures[T any](t *testing.T, base T, features func(*T) Feat
 func TestEveryOptionalFieldNeedsAFeature(t *testing.T) {
 	checkFieldsNeedFeatures(t, Rule{}, (*Rule).Features,
 		"Tenant", "Route", "PathType", "Path", "RedirectToSlash", "Rank", "TieBreaker", "Fallback", "LastResort", "First", "Canary", "ToMain",
-		"RedirectToHTTPS", "Backend", "BufferBody", "HTTP1Upgrades")
+		"Style", "WrittenAs", "YieldsToRestrictions", "RedirectToHTTPS", "Backend", "BufferBody", "GRPCWeb", "HTTP1Upgrades")
 	checkFieldsNeedFeatures(t, VirtualHost{Name: "*.example.com"}, (*VirtualHost).Features,
-		"Name", "Certificate", "CertificateIsFallback", "AliasOf", "Owner", "HSTS")
+		"Name", "Certificate", "CertificateIsFallback", "AliasOf", "Owner", "HSTS", "Inherited", "PathsAreExpressions", "Rejected")
 	checkFieldsNeedFeatures(t, Backend{}, (*Backend).Features, "NodePort", "ConnectTimeout", "RoundRobin", "HTTP1Upgrades")
 }
 

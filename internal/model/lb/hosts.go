@@ -128,7 +128,8 @@ func mergeHosts(routes []Attachment, port HTTPPort, sharedTLS map[TenantID]TLSPo
 		h.ClientAuth = clientAuthOf(h)
 		h.Rules = port.applyClientAuth(h.Rules, h.ClientAuth)
 		slices.SortStableFunc(h.Rules, compareRules)
-		attributeToMainRoutes(h.Rules)
+		h.Rules = attachCanaries(omitYieldingPaths(h.Rules))
+		leaveToExactPaths(h.Rules)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(m.declared)) {

@@ -101,6 +101,12 @@ type VirtualHost struct {
 	Depth WildcardDepth
 	// AliasOf, if set, is the Name of the host whose rules this one repeats. See alias.go.
 	AliasOf *string
+	// Inherited is true if the source of another Route has asked for the Name. See HostVariant.
+	Inherited bool `json:",omitempty"`
+	// PathsAreExpressions asks for ExpressionPaths on the host and on its original, in all Routes.
+	PathsAreExpressions bool `json:",omitempty"`
+	// Rejected is true if the host's source is not served. It may then only add restrictions to other Routes.
+	Rejected bool `json:",omitempty"`
 	// Block can be nil. It does not apply to Passthrough.
 	Block *Block
 	// Owner divides the hosts of a tenant. A host inherits only from wildcards with the same Owner.

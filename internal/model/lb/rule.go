@@ -70,9 +70,11 @@ type Rule struct {
 	// MaxBodyBytes, unless it is 0, rejects larger requests with status 413.
 	MaxBodyBytes int64
 
-	// BufferBody gives a body of unknown length a Content-Length, if it has at most MaxBufferedBodyBytes.
-	// Data planes may ignore it.
+	// BufferBody gives a body of unknown length a Content-Length. It implies CanBuffer(MaxBodyBytes). Data planes
+	// may ignore it.
 	BufferBody bool
+	// GRPCWeb translates gRPC-Web calls to gRPC. Data planes may ignore it.
+	GRPCWeb bool `json:",omitempty"`
 
 	CORS *CORS
 }
@@ -98,6 +100,12 @@ type Match struct {
 
 	// TieBreaker orders the paths with the same Rank. The text that sorts last comes first.
 	TieBreaker string
+	// Style is nil if the match does not depend on the PathStyle of its host.
+	Style *StyleChange `json:",omitempty"`
+	// WrittenAs is the type that an expression had as a path, if that matters. See leaveToExactPaths.
+	WrittenAs PathType `json:",omitempty"`
+	// YieldsToRestrictions is true for an exact path that does not precede restricted expressions with a higher rank.
+	YieldsToRestrictions bool `json:",omitempty"`
 	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
 	Fallback bool
 	// LastResort marks a rule that only replaces the proxy's own status 404. A host uses its first one.
@@ -162,6 +170,9 @@ type Header struct {
 
 	// SkipErrors leaves a response header out unless the status is a success or a redirect. It excludes Template.
 	SkipErrors bool `json:",omitempty"`
+
+	// Inherited is true if the source of another Route has asked for the header. See HostVariant.
+	Inherited bool `json:",omitempty"`
 }
 
 // HeaderChanges removes, replaces and appends headers, in that order.

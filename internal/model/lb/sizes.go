@@ -12,7 +12,7 @@ const (
 	MaxHeaderCount = 256
 	// MaxShortValueBytes fits a DNS name and a port. See TemplatePart.IsShort.
 	MaxShortValueBytes = 260
-	// MaxBufferedBodyBytes limits the part of a request's body that Rule.BufferBody holds back.
+	// MaxBufferedBodyBytes is the largest Rule.MaxBodyBytes that allows Rule.BufferBody.
 	MaxBufferedBodyBytes = 2 << 20
 
 	// MaxUserBytes limits a name in a password file.
@@ -20,3 +20,8 @@ const (
 	// MaxAuthenticatorTemplateBytes limits the results of all templates of an ExternalAuth for one request.
 	MaxAuthenticatorTemplateBytes = 64 << 10
 )
+
+// CanBuffer reports whether a limit for request bodies is low enough to hold them in memory. 0 means no limit.
+func CanBuffer(maxBodyBytes int64) bool {
+	return maxBodyBytes > 0 && maxBodyBytes <= MaxBufferedBodyBytes
+}

@@ -64,6 +64,7 @@ func otherRestrictions(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 	rule.IdleTimeout = nil
 	rule.MaxBodyBytes = 0
 	rule.BufferBody = false
+	rule.GRPCWeb = false
 	rule.CORS = nil
 	rule.ClientLimits = nil
 	return rule

@@ -140,7 +140,10 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		AliasOf:     AliasOf(in),
 		Owner:       in.Owner,
 		Certificate: in.Certificate,
+		Inherited:   in.Inherited,
+		Rejected:    in.Rejected,
 
+		PathsAreExpressions:   in.PathsAreExpressions,
 		CertificateIsFallback: in.CertificateIsFallback,
 	}
 	if isPrintable(in.StrictTransportSecurity) {

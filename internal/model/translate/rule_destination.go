@@ -11,6 +11,7 @@ var errConflictingDestinations = errors.New(
 
 // convertDestination sets where the rule forwards requests: to one backend, or to a weighted split of several.
 func (c *ruleConverter) convertDestination() error {
+	c.out.GRPCWeb = c.in.GRPCWeb
 	if c.in.Backend != "" && len(c.in.Split) > 0 {
 		return errConflictingDestinations
 	}

@@ -88,7 +88,13 @@ func headerChanges(in *v1alpha1.HeaderChanges, isReserved func(string) bool) (lb
 
 func convertHeaders(in []v1alpha1.Header) (out []lb.Header) {
 	for _, h := range in {
-		out = append(out, lb.Header{Name: strings.ToLower(h.Name), Value: h.Value, Template: h.Template, SkipErrors: h.SkipErrors})
+		out = append(out, lb.Header{
+			Name:       strings.ToLower(h.Name),
+			Value:      h.Value,
+			Template:   h.Template,
+			SkipErrors: h.SkipErrors,
+			Inherited:  h.Inherited,
+		})
 	}
 	return out
 }

@@ -37,7 +37,15 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 	if in == nil {
 		return lb.Match{PathType: lb.PathPrefix, Path: "/", Rank: len("/"), Fallback: true}
 	}
-	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Rank: int(in.Rank), TieBreaker: in.TieBreaker}
+	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Style: styleChange(in)}
+	if m.Style == nil || m.Style.Written == "" {
+		m.Rank = int(in.Rank)
+		m.TieBreaker = in.TieBreaker
+	}
+	if in.WasExact {
+		m.WrittenAs = lb.PathExact
+	}
+
 	endsWithSlash := strings.HasSuffix(in.Value, "/") && strings.Trim(in.Value, "/") != ""
 	m.RedirectToSlash = in.RedirectToSlash && endsWithSlash && m.PathType != lb.PathRegex
 	if m.PathType == lb.PathPrefix {
@@ -47,6 +55,24 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 		m.Rank = len(m.Path)
 	}
 	return m
+}
+
+// styleChange converts the fields of a path that depend on the other Routes of its host. It returns nil if none is set.
+func styleChange(in *v1alpha1.PathMatch) *lb.StyleChange {
+	change := lb.StyleChange{
+		OnlyPlain:       in.OnlyAmong == v1alpha1.PlainPaths,
+		OnlyExpressions: in.OnlyAmong == v1alpha1.ExpressionPaths,
+	}
+	if in.AmongExpressions != "" && in.Type != v1alpha1.PathRegularExpression {
+		change.Written = cmp.Or(in.TieBreaker, in.Value)
+		change.Rank = cmp.Or(int(in.Rank), len(change.Written))
+		change.StaysLiteral = in.AmongExpressions == v1alpha1.PathStaysLiteral
+	}
+
+	if change == (lb.StyleChange{}) {
+		return nil
+	}
+	return &change
 }
 
 // checkMatch returns an error if the path, headers or query parameters of a rule's match are not safe to pass

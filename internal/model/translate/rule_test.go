@@ -17,6 +17,9 @@ const validHosts = `
   hostnames: ["*.example.com"]
   wildcardDepth: AnyLabels
   aliasOf: www.example.com
+  inherited: true
+  pathsAreExpressions: true
+  rejected: true
   owner: shop
   strictTransportSecurity: max-age=60
   certificate: shop
@@ -25,7 +28,7 @@ const validHosts = `
   cipherSuites: [AES128-SHA]
   passthrough: [{backend: web, weight: 2}]
   rules:
-  - path: {type: RegularExpression, value: /(.*), rank: 2}
+  - path: {type: RegularExpression, value: /(.*), rank: 2, wasExact: true}
     headers: [{name: a, value: b, regularExpression: true}]
     queryParams: [{name: a, value: b, regularExpression: true}]
     method: GET
@@ -34,7 +37,10 @@ const validHosts = `
     toMain: true
     backend: web
     mirrors: [{backend: web, perMillion: 10}]
-    requestHeaders: &changes {set: [{name: a, value: b, template: true}], add: [{name: a, value: b, template: true}], remove: [a]}
+    requestHeaders: &changes
+      set: [{name: a, value: b, template: true, inherited: true}]
+      add: [{name: a, value: b, template: true, inherited: true}]
+      remove: [a]
     responseHeaders: *changes
     redirectToHTTPS: true
     rewritePath: /$1
@@ -43,6 +49,7 @@ const validHosts = `
     idleTimeout: 1m
     maxBodyBytes: 1024
     bufferBody: true
+    grpcWeb: true
     sourceRanges: [192.0.2.0/24]
     cors:
       style: Ingress
@@ -71,6 +78,8 @@ const validHosts = `
 - rules:
   - split: [{backend: web, weight: 2, priority: 1, requestHeaders: *changes, responseHeaders: *changes}]
     rewritePrefix: /a
+- rules:
+  - {path: {type: Prefix, value: /a, amongExpressions: Literal, onlyAmong: PlainPaths}, backend: web}
 - rules:
   - redirect: {scheme: https, port: 8443, statusCode: 301}
 - rules:
@@ -151,6 +160,8 @@ func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 	ignored = slices.DeleteFunc(ignored, func(path string) bool {
 		return strings.HasSuffix(path, ".SkipErrors") && !strings.Contains(path, ".ResponseHeaders.")
 	})
+	// Only the header changes of a rule can be inherited.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool { return strings.HasSuffix(path, ".SetHeaders.Inherited") })
 	// The version only gives the Route a new generation. The proxies load the passwords separately.
 	ignored = slices.DeleteFunc(ignored, func(path string) bool { return path == "Rules.BasicAuth.CredentialsVersion" })
 	if len(ignored) > 0 {

@@ -77,6 +77,7 @@ func closedRoute(r *v1alpha1.Route) *v1alpha1.Route {
 	r.Spec.UnlistedHosts = nil
 	for i := range r.Spec.VirtualHosts {
 		host := &r.Spec.VirtualHosts[i]
+		host.Rejected = true
 		host.Passthrough = nil
 		host.Rules = []v1alpha1.RouteRule{{DenyHost: true}}
 	}

@@ -213,7 +213,9 @@ func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
 		next.Spec.Backends = append(next.Spec.Backends, out)
 	}
 	if b.route.kind == kindGRPC {
+		next.Spec = *next.Spec.DeepCopy() // The rules belong to the model.
 		makeInvalidSharesUnavailable(&next.Spec)
+		acceptGRPCWeb(&next.Spec)
 	}
 }
 

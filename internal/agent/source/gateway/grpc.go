@@ -89,6 +89,15 @@ func grpcProtocol(ofPort v1alpha1.BackendProtocol) v1alpha1.BackendProtocol {
 	return v1alpha1.BackendHTTP2
 }
 
+// acceptGRPCWeb lets browsers call the backends too. Other implementations do that by default, so no route asks for it.
+func acceptGRPCWeb(spec *v1alpha1.RouteSpec) {
+	for _, host := range spec.VirtualHosts {
+		for i := range host.Rules {
+			host.Rules[i].GRPCWeb = len(routespec.Destinations(&host.Rules[i])) > 0
+		}
+	}
+}
+
 // makeInvalidSharesUnavailable sends the invalid shares of a split to a backend without targets. Their
 // calls then get UNAVAILABLE (status 503), as GRPCRouteRule.BackendRefs requires, instead of status 500.
 func makeInvalidSharesUnavailable(spec *v1alpha1.RouteSpec) {
@@ -96,7 +105,6 @@ func makeInvalidSharesUnavailable(spec *v1alpha1.RouteSpec) {
 	unavailable.Name = routespec.UnavailableBackend
 	needed := false
 
-	*spec = *spec.DeepCopy() // The rules belong to the model.
 	for _, host := range spec.VirtualHosts {
 		for _, rule := range host.Rules {
 			for i, share := range rule.Split {

@@ -322,7 +322,7 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 	b.problems = append(b.problems, t.Problems...)
 	t.Hosts = allowedHosts(in.Access, t.Hosts) // Not even a denial may reach the host of another namespace.
 	if len(t.Hosts) == 0 && (b.hasConflict || in.Canary == nil) {
-		return nil, nil // Only a canary works as intended without hosts.
+		return b.holdSharedHosts(ctx, a, nil) // Only a canary works as intended without hosts.
 	}
 	b.refusesRequests = t.Rejected || len(routespec.RefusedHosts(t.Hosts)) > 0
 
@@ -349,6 +349,10 @@ func (b *builder) build(ctx context.Context) (*v1alpha1.Route, error) {
 		return nil, err
 	}
 	b.recordOwners(route.Spec.VirtualHosts)
+	route, err = b.holdSharedHosts(ctx, a, route)
+	if err != nil {
+		return nil, err
+	}
 
 	if !syncer.Matches(b.route, route) {
 		// These rules still name their unusable backends, so a missing Service does not count as a restriction.

@@ -15,7 +15,8 @@
 // IngressClass: ingressclass.go adds the default annotations, from the parameters that parameters.go reads.
 //
 // Place: class.go selects the class, and with it the address. claims.go finds the namespace that owns
-// each host, and ownership.go decides which hosts the Ingress may use.
+// each host, and ownership.go decides which hosts the Ingress may use. handover.go keeps a host closed while
+// several Ingresses gain or lose it.
 //
 // Host-wide settings: TLS, regular expressions and client certificates apply to a whole host.
 // hostsettings.go reads what the other Ingresses of a host contribute.

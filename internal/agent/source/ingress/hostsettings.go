@@ -113,7 +113,10 @@ func (a arbiter) contributors(
 		if !ingressnginx.AffectsNeighbors(ing) || client.ObjectKeyFromObject(ing) == client.ObjectKeyFromObject(main) {
 			continue
 		}
-		mayUseHost := a.tenant.Spec.MergeIngressNamespaces || ing.Namespace == owner || consents(holders, ing.Namespace)
+		mayUseHost, err := a.admits(ctx, host, owner, holders, ing.Namespace)
+		if err != nil {
+			return nil, err
+		}
 		if !mayUseHost {
 			continue
 		}

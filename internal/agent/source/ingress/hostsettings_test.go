@@ -26,16 +26,17 @@ func TestTLSAppliesToTheWholeHost(t *testing.T) {
 	})
 }
 
-func TestExpressionsApplyToTheWholeHost(t *testing.T) {
+func TestExpressionsChangeNoRouteOfANeighbor(t *testing.T) {
 	run(t, func(f *fixture) {
-		site := newIngress("site", "/")
-		site.Annotations["nginx.ingress.kubernetes.io/use-regex"] = "true"
 		admin := newIngress("admin", "/(admin|ops)")
-		f.create(newService("web", 80), site, admin)
+		f.create(newService("web", 80), admin)
 		f.start()
+		before := f.route(admin).Generation
 
-		if got := f.route(admin).Spec.VirtualHosts[0].Rules[0].Path.Type; got != v1alpha1.PathRegularExpression {
-			f.Errorf("got the path type %s, want an expression", got)
+		site := withSetting(newIngress("site", "/"), "use-regex", "true")
+		f.create(site)
+		if !f.route(site).Spec.VirtualHosts[0].PathsAreExpressions || f.route(admin).Generation != before {
+			f.Error("the decision about the host is not stored in the Route that asks for it, and only there")
 		}
 	})
 }

@@ -187,20 +187,28 @@ func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host 
 	if err != nil {
 		return verdict{}, err
 	}
-	allowed := consents(holders, ing.Namespace)
-	if len(holders) == 0 {
-		// The guests stay while the owner recreates its Ingress, or hands the host over to them.
-		serving, err := a.servingNamespaces(ctx, host)
-		if err != nil {
-			return verdict{}, err
-		}
-		allowed = serving.Has(ing.Namespace)
+	allowed, err := a.admits(ctx, host, owner.namespace, holders, ing.Namespace)
+	if err != nil {
+		return verdict{}, err
 	}
-
 	if allowed {
 		return verdict{allowed: true, owner: owner}, nil
 	}
 	return a.deny(ctx, ing, host, owner, holders)
+}
+
+// admits reports whether namespace may use a host that belongs to owner. holders are the owner's Ingresses for it.
+func (a arbiter) admits(ctx context.Context, host, owner string, holders []*networkingv1.Ingress, namespace string) (bool, error) {
+	if a.tenant.Spec.MergeIngressNamespaces || namespace == owner {
+		return true, nil
+	}
+	if len(holders) > 0 {
+		return consents(holders, namespace), nil
+	}
+
+	// The guests stay while the owner recreates its Ingress, or hands the host over to them.
+	serving, err := a.servingNamespaces(ctx, host)
+	return serving.Has(namespace), err
 }
 
 // refusalByWildcard returns the verdict for a host without an owner if the wildcard of another namespace

@@ -36,6 +36,7 @@ type Cluster struct {
 
 	mu       sync.Mutex
 	admit    func(client.Object) error
+	observe  func(before, after client.Object)
 	writes   int
 	objects  map[reflect.Type]map[syncer.Key]client.Object
 	handlers map[reflect.Type][]toolscache.ResourceEventHandler
@@ -71,6 +72,14 @@ func (c *Cluster) SetAdmission(admit func(client.Object) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.admit = admit
+}
+
+// Observe makes each later write call observe, which must neither use the Cluster nor modify the objects. Either is nil
+// if the object does not exist.
+func (c *Cluster) Observe(observe func(before, after client.Object)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.observe = observe
 }
 
 // Writes returns the number of write requests so far, including failed ones.
@@ -241,6 +250,9 @@ func (c *Cluster) write(ctx context.Context, obj client.Object, change func(curr
 		return err
 	}
 
+	if c.observe != nil {
+		c.observe(before, after)
+	}
 	for _, handler := range c.handlers[kind] {
 		notify(handler, before, after)
 	}

@@ -18,6 +18,7 @@ apiVersion: fairlead.dev/v1alpha1
 kind: Route
 metadata:
   annotations:
+    fairlead.dev/ignorable-fields: '{"spec.unlistedHosts.requestHeaders.add.inherited":{},"spec.unlistedHosts.requestHeaders.set.inherited":{},"spec.unlistedHosts.responseHeaders.add.inherited":{},"spec.unlistedHosts.responseHeaders.set.inherited":{},"spec.virtualHosts.inherited":{},"spec.virtualHosts.passthrough.requestHeaders.add.inherited":{},"spec.virtualHosts.passthrough.requestHeaders.set.inherited":{},"spec.virtualHosts.passthrough.responseHeaders.add.inherited":{},"spec.virtualHosts.passthrough.responseHeaders.set.inherited":{},"spec.virtualHosts.pathsAreExpressions":{"warn":true},"spec.virtualHosts.rejected":{},"spec.virtualHosts.rules.errorPages.setHeaders.inherited":{},"spec.virtualHosts.rules.externalAuth.setHeaders.inherited":{},"spec.virtualHosts.rules.grpcWeb":{"value":"true"},"spec.virtualHosts.rules.path.amongExpressions":{},"spec.virtualHosts.rules.path.onlyAmong":{},"spec.virtualHosts.rules.path.wasExact":{},"spec.virtualHosts.rules.requestHeaders.add.inherited":{},"spec.virtualHosts.rules.requestHeaders.set.inherited":{},"spec.virtualHosts.rules.responseHeaders.add.inherited":{},"spec.virtualHosts.rules.responseHeaders.set.inherited":{},"spec.virtualHosts.rules.split.requestHeaders.add.inherited":{},"spec.virtualHosts.rules.split.requestHeaders.set.inherited":{},"spec.virtualHosts.rules.split.responseHeaders.add.inherited":{},"spec.virtualHosts.rules.split.responseHeaders.set.inherited":{}}'
     fairlead.dev/origin: Gateway/shop/edge
     fairlead.dev/origin-uid: uid-2
   name: edge-bowh3y5iwy
@@ -33,6 +34,7 @@ apiVersion: fairlead.dev/v1alpha1
 kind: Route
 metadata:
   annotations:
+    fairlead.dev/ignorable-fields: '{"spec.unlistedHosts.requestHeaders.add.inherited":{},"spec.unlistedHosts.requestHeaders.set.inherited":{},"spec.unlistedHosts.responseHeaders.add.inherited":{},"spec.unlistedHosts.responseHeaders.set.inherited":{},"spec.virtualHosts.inherited":{},"spec.virtualHosts.passthrough.requestHeaders.add.inherited":{},"spec.virtualHosts.passthrough.requestHeaders.set.inherited":{},"spec.virtualHosts.passthrough.responseHeaders.add.inherited":{},"spec.virtualHosts.passthrough.responseHeaders.set.inherited":{},"spec.virtualHosts.pathsAreExpressions":{"warn":true},"spec.virtualHosts.rejected":{},"spec.virtualHosts.rules.errorPages.setHeaders.inherited":{},"spec.virtualHosts.rules.externalAuth.setHeaders.inherited":{},"spec.virtualHosts.rules.grpcWeb":{"value":"true"},"spec.virtualHosts.rules.path.amongExpressions":{},"spec.virtualHosts.rules.path.onlyAmong":{},"spec.virtualHosts.rules.path.wasExact":{},"spec.virtualHosts.rules.requestHeaders.add.inherited":{},"spec.virtualHosts.rules.requestHeaders.set.inherited":{},"spec.virtualHosts.rules.responseHeaders.add.inherited":{},"spec.virtualHosts.rules.responseHeaders.set.inherited":{},"spec.virtualHosts.rules.split.requestHeaders.add.inherited":{},"spec.virtualHosts.rules.split.requestHeaders.set.inherited":{},"spec.virtualHosts.rules.split.responseHeaders.add.inherited":{},"spec.virtualHosts.rules.split.responseHeaders.set.inherited":{}}'
     fairlead.dev/multi-cluster: ""
     fairlead.dev/origin: GRPCRoute/shop/rpc
     fairlead.dev/origin-uid: uid-4
@@ -66,6 +68,7 @@ spec:
       port: 80
     rules:
     - backend: shop/rpc:9090
+      grpcWeb: true
       path:
         type: Exact
         value: /shop.Cart/Add
@@ -74,6 +77,7 @@ spec:
         - name: via
           value: edge
     - backend: shop/rpc:9090
+      grpcWeb: true
       headers:
       - name: version
         value: "2"
@@ -85,6 +89,7 @@ spec:
         - name: via
           value: edge
     - backend: shop/rpc:9090
+      grpcWeb: true
       path:
         type: RegularExpression
         value: /.+/Check
@@ -93,6 +98,7 @@ spec:
         - name: via
           value: edge
     - backend: shop/rpc:9090
+      grpcWeb: true
       path:
         type: RegularExpression
         value: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
@@ -103,7 +109,8 @@ spec:
     - path:
         type: Prefix
         value: /shop.Gone
-    - path:
+    - grpcWeb: true
+      path:
         type: Prefix
         value: /shop.Half
       split:
@@ -111,7 +118,8 @@ spec:
         weight: 1
       - backend: unavailable
         weight: 1
-    - path:
+    - grpcWeb: true
+      path:
         type: Prefix
         value: /
       split:
