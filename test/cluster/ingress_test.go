@@ -28,7 +28,7 @@ func (e env) newCertificate() (apply func(), chain []byte) {
 	// RSA handshakes would need more CPU than Envoy gets while other Pods start.
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	kubetest.Must(e.t, err)
-	template := &x509.Certificate{DNSNames: []string{e.Name + ".example.com"}, NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{DNSNames: []string{e.Name + ".example.com"}, NotAfter: time.Now().AddDate(1, 0, 0)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	kubetest.Must(e.t, err)
 	key, err := keyutil.MarshalPrivateKeyToPEM(private)

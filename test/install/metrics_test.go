@@ -121,7 +121,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	proxy.NewMetrics(registrar{"proxy", all})
 	monitor.New(monitor.Options{Registry: registrar{"proxy", all}})
 	announce.NewMetrics(registrar{"proxy", all})
-	certificates.NewExpiryMetric(registrar{"proxy", all})
+	certificates.NewExpiryMetrics(registrar{"proxy", all})
 	if _, err := httpbuiltin.New(httpbuiltin.Options{Registerer: registrar{"proxy, builtin or Envoy", all}}); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 )
@@ -30,6 +31,8 @@ type compiler struct {
 	certificates map[lb.CertificateID]*Certificate
 	// closed holds the Routes of the frontends that do not know their clients.
 	closed map[*lb.Route]closedRoute
+	// validUntil is when the problems of the last Config change because of a certificate's age, or zero.
+	validUntil time.Time
 }
 
 // compileInput is what a Config depends on.
@@ -134,7 +137,10 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	problems = append(problems, closer.problems...)
 	problems = append(problems, missingCertificates(out, attached)...)
 	problems = append(problems, tlsPolicyProblems(out, attached)...)
+	expiring, validUntil := expiryProblems(out, attached, time.Now())
+	problems = append(problems, expiring...)
 
+	c.validUntil = validUntil
 	c.last = out
 	c.tenants = tenants
 	c.hosts = hosts

@@ -66,6 +66,8 @@ type Dataplane struct {
 	certificates        map[lb.CertificateID]*Certificate
 	passwords           map[lb.CertificateID]*lb.Passwords
 	certificatesChanged bool
+	// validUntil is when the problems of the last Apply become outdated, or zero.
+	validUntil time.Time
 	// drains holds the time at which each drain ends, or zero for never.
 	drains      map[drain]time.Time
 	observation dataplane.Observation
@@ -182,6 +184,7 @@ func (d *Dataplane) apply(ctx context.Context, next *lb.Config) (*Config, error)
 		healthChanged:       len(changes.Health) > 0,
 		certificatesChanged: certificatesChanged,
 	})
+	d.setValidUntil(d.compiler.validUntil)
 	d.limitSettings.Store(newLimitSettings(next, config))
 	serverProblems, serverErr := d.o.Server.Apply(ctx, config)
 	if err := errors.Join(redirectErr, serverErr); err != nil {
@@ -202,6 +205,22 @@ func (d *Dataplane) takeCertificates() (map[lb.CertificateID]*Certificate, bool)
 	return d.certificates, changed
 }
 
+func (d *Dataplane) setValidUntil(t time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.validUntil = t
+}
+
+// signalIfOutdated asks for one more Apply once a certificate has reached its renewal deadline or its expiry.
+func (d *Dataplane) signalIfOutdated() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if wake.Due(d.validUntil) {
+		d.validUntil = time.Time{}
+		wake.Signal(d.stale)
+	}
+}
+
 // watch runs until ctx is done. It asks the proxy for another Apply when the Server's state changes, for example
 // because Envoy has stopped, and it periodically counts the connections that are draining.
 func (d *Dataplane) watch(ctx context.Context) {
@@ -215,6 +234,7 @@ func (d *Dataplane) watch(ctx context.Context) {
 			wake.Signal(d.stale)
 		case <-tick.C:
 			d.count()
+			d.signalIfOutdated()
 		}
 	}
 }

@@ -24,7 +24,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/util/backoff"
-	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -44,22 +43,15 @@ type Options struct {
 	// SetPasswords receives all password files after each change.
 	SetPasswords func(map[lb.CertificateID]*lb.Passwords)
 	Logger       *slog.Logger
-	Expiry       *prometheus.GaugeVec
-}
-
-// NewExpiryMetric registers and returns the metric for Options.Expiry.
-func NewExpiryMetric(r prometheus.Registerer) *prometheus.GaugeVec {
-	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "fairlead_proxy_certificate_expiration_timestamp_seconds", Help: "When a TLS certificate expires, in seconds since the Unix epoch. Default certificates have no tenant.",
-	}, []string{"tenant", "name"})
-	r.MustRegister(g)
-	return g
+	Expiry       *ExpiryMetrics
 }
 
 // pair is a certificate as it is read from the hub and cached.
 type pair struct {
 	ID         lb.CertificateID
 	Chain, Key []byte
+	// Secret is the NAMESPACE/NAME of the source, in the cluster that has it. The cache omits it.
+	Secret string `json:"-"`
 	// Passwords is set instead of Chain and Key for a password file.
 	Passwords string `json:",omitempty"`
 }
@@ -141,6 +133,7 @@ func (s *Source) list() (pairs []pair, listed bool) {
 				ID:        lb.CertificateID{Tenant: lb.TenantID(o.Namespace), Name: o.Name},
 				Chain:     []byte(o.Spec.Certificate),
 				Key:       []byte(o.Spec.PrivateKey),
+				Secret:    secretOf(o),
 				Passwords: o.Spec.Passwords,
 			})
 		}
@@ -152,7 +145,21 @@ func (s *Source) list() (pairs []pair, listed bool) {
 }
 
 func pairOfSecret(id lb.CertificateID, secret *corev1.Secret) pair {
-	return pair{ID: id, Chain: secret.Data[corev1.TLSCertKey], Key: secret.Data[corev1.TLSPrivateKeyKey]}
+	return pair{
+		ID:     id,
+		Chain:  secret.Data[corev1.TLSCertKey],
+		Key:    secret.Data[corev1.TLSPrivateKeyKey],
+		Secret: secret.Namespace + "/" + secret.Name,
+	}
+}
+
+// secretOf returns the Secret in a tenant cluster of which c is a copy, or "".
+func secretOf(c *v1alpha1.RouteCertificate) string {
+	origin := v1alpha1.OriginOf(c)
+	if origin.Name == "" {
+		return ""
+	}
+	return origin.Key().String()
 }
 
 // update reports whether a certificate or a password file changed.
@@ -180,11 +187,11 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 				s.o.Logger.Warn("ignoring an invalid certificate", "tenant", p.ID.Tenant, "name", p.ID.Name, "err", err)
 			} else if trusted || c == nil || parsed.Leaf.NotBefore.After(c.Parsed.Leaf.NotBefore) {
 				c = &layer7.Certificate{ChainPEM: p.Chain, KeyPEM: p.Key, Parsed: parsed}
-				s.o.Expiry.WithLabelValues(string(p.ID.Tenant), p.ID.Name).Set(float64(parsed.Leaf.NotAfter.Unix()))
 			}
 		}
 		if c != nil {
 			next[p.ID] = c
+			s.o.Expiry.set(p.ID, p.Secret, c.Parsed.Leaf)
 		}
 	}
 	if maps.Equal(next, s.current) {
@@ -192,7 +199,7 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 	}
 	for id := range s.current {
 		if next[id] == nil {
-			s.o.Expiry.DeleteLabelValues(string(id.Tenant), id.Name)
+			s.o.Expiry.remove(id)
 		}
 	}
 	s.current = next
