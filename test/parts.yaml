@@ -125,6 +125,15 @@ long:
   packages: [test/tunnel]
   covers: &tunnel [internal/tunnel, internal/model/tunneladdr, internal/proxy/tunnels, internal/agent/aliases,
     internal/agent/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
+- name: dead-peers
+  about: Streams through Envoy whose Pod, Node or client vanishes
+  estimatedMinutes: 3
+  sharesMachine: true
+  needs: [build, kube, nft, ip, conntrack, envoy]
+  packages: [test/tunnel]
+  tests: DeadPeersEndStreams
+  covers: [internal/util/deadpeer, internal/dataplane/layer7/deadpeers.go, internal/dataplane/layer7/quiet.go,
+    internal/dataplane/layer7/envoy/limits.go, internal/tunnel/connector]
 - name: kernel
   about: Linux 6.1 under QEMU, also without optional modules
   estimatedMinutes: 25
@@ -138,7 +147,7 @@ long:
   packages: [test/kernel]
   tests: CgroupV2
   covers: &buffers [internal/dataplane/layer7/buffers.go, internal/dataplane/layer7/limits.go, internal/dataplane/layer7/sockets.go,
-    internal/dataplane/layer7/requests.go, internal/dataplane/layer7/envoy, test/framework/slowpeer]
+    internal/dataplane/layer7/bodies.go, internal/dataplane/layer7/requests.go, internal/dataplane/layer7/envoy, test/framework/slowpeer]
 - name: http-neighbors
   about: Clients and backends that fill Envoy's memory
   needs: [build, envoy, ip, pgrep]

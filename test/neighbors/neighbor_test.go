@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -68,6 +69,32 @@ func TestNoisyNeighbor(t *testing.T) {
 		p := startProxy(t, 2*smallLimit, "")
 		slowpeer.Streams().Run(t.Context(), target(noisy, attackedRoute), p.limit).Close()
 		p.expectIsolation(slowpeer.Downloads(), target(quiet, attackedRoute), neighborRequests)
+	})
+
+	t.Run("small pieces", func(t *testing.T) {
+		p := startProxy(t, 2*smallLimit, "")
+		p.expectIsolation(slowpeer.SmallPieces(), target(quiet, attackedRoute), neighborRequests)
+		if p.plane.BufferUsage()[noisy].Resets == 0 {
+			t.Error("the attack has not reached the limit for buffered bodies")
+		}
+
+		// These fit unless the bodies have taken the memory for buffers.
+		t.Cleanup(slowpeer.Downloads().Open(t.Context(), target(quiet, attackedRoute), 100).Close)
+		<-time.After(3 * time.Second)
+		if resets := p.plane.BufferUsage()[quiet].Resets; resets > 0 {
+			t.Errorf("the proxy has reset %d of the quiet tenant's 100 downloads", resets)
+		}
+	})
+
+	t.Run("streams with decoys", func(t *testing.T) {
+		p := startProxy(t, 2*smallLimit, "")
+		neighbor := target(quiet, attackedRoute)
+		p.expectIsolation(slowpeer.StreamsWithDecoys(neighbor.Host), neighbor, neighborRequests)
+
+		warned := p.plane.Shortages()
+		if !warned[layer7.RouteRef(noisy, attackedRoute)] || warned[layer7.RouteRef(quiet, attackedRoute)] {
+			t.Errorf("got warnings for %v, want one for the noisy tenant only", warned)
+		}
 	})
 
 	for _, attack := range []slowpeer.Attack{slowpeer.Downloads(), slowpeer.Uploads()} {

@@ -82,22 +82,11 @@ type LongRequest struct {
 func (r *LongRequest) clientSide() connection  { return connection{r.ClientLocal, r.ClientRemote} }
 func (r *LongRequest) backendSide() connection { return connection{r.BackendLocal, r.BackendRemote} }
 
-// heapBytes estimates what the request holds beyond an ordinary one, for which the Server's capacity allows.
-// HTTP/2 lets a client send large headers in a few bytes.
-func (r *LongRequest) heapBytes(bufferedByteCost int64) int64 {
+// heapBytes returns the least that the request holds beyond an ordinary one, for which the Server's capacity allows.
+// HTTP/2 lets a client send large headers in a few bytes. A buffered body can take more; see bodyLimiter.
+func (r *LongRequest) heapBytes() int64 {
 	const ordinaryHeaderBytes, copiesOfHeaders = 8 << 10, 4
-	return r.Unsent + bufferedByteCost*r.Buffered + copiesOfHeaders*max(r.HeaderBytes-ordinaryHeaderBytes, 0)
-}
-
-// bufferedByteCost returns how much memory a byte of LongRequest.Buffered is assumed to take. Envoy can keep each read
-// of 512 bytes in a block of 16 KiB, and reports only the sum of the reads. Few clients send such small pieces, so the
-// worst case applies only while the heap is larger than the buffers should have made it.
-func bufferedByteCost(load Load) int64 {
-	const worstCase = (16 << 10) / 512
-	if load.MemoryPercent > bufferPercent {
-		return worstCase
-	}
-	return 1
+	return r.Unsent + r.Buffered + copiesOfHeaders*max(r.HeaderBytes-ordinaryHeaderBytes, 0)
 }
 
 // serverSocket is a socket of the Server.
@@ -109,8 +98,8 @@ type serverSocket struct {
 	isClient bool
 }
 
-// transfer is what one reset frees: a client connection with its requests and their backend connections,
-// or a single socket for which no request has been reported.
+// transfer is memory that one reset frees: the requests for one Route on a client connection, with their backend
+// connections, or a single socket whose Route is not known.
 type transfer struct {
 	tenant lb.TenantID
 	// route and client are zero if they are not known.
@@ -118,7 +107,7 @@ type transfer struct {
 	client netip.Prefix
 	// bytes is the memory of the sockets, plus heap, which estimates that of the Server's own buffers.
 	bytes, heap int64
-	// resets holds the sockets that must be reset to free the memory.
+	// resets holds the sockets that must be reset to free the memory. Several transfers can have the same first one.
 	resets []connection
 	// lingering is the part of bytes that stays in use after those resets, until a report names the other side.
 	lingering int64
@@ -128,6 +117,8 @@ type transfer struct {
 type resetSocket struct {
 	at        time.Time
 	lingering int64
+	// isAttributed is true if the Route that caused the reset is known.
+	isAttributed bool
 }
 
 // bufferLimiter decides which transfers hold too much memory. It does no I/O.
@@ -144,7 +135,8 @@ type bufferLimiter struct {
 	// missingSince holds the sockets of reported requests that are not in the socket table.
 	missingSince map[connection]time.Time
 	// usage is from the last round.
-	usage map[lb.TenantID]dataplane.BufferUsage
+	usage  map[lb.TenantID]dataplane.BufferUsage
+	bodies bodyLimiter
 }
 
 func newBufferLimiter(hostLimit int64) *bufferLimiter {
@@ -176,7 +168,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	for _, s := range sockets {
 		visible += s.memory
 	}
-	heap := percentOfLimit(load.MemoryPercent)
+	heap := load.heapBytes()
 	socketBytes := max(visible+b.lingeringBytes(now), load.SocketBytes)
 	v.memoryPercent = int(100 * (heap + socketBytes) / load.MemoryLimit)
 
@@ -188,22 +180,32 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 
 	hasHiddenMemory := load.SocketBytes-visible > percentOfLimit(hiddenPercent)
 	requests = b.endBrokenRequests(&v, sockets, requests, hasHiddenMemory, now)
-	transfers := transfersOf(sockets, requests, v.resets, bufferedByteCost(load))
+	transfers := transfersOf(sockets, requests, v.resets)
+
+	var transferHeap, bodyBytes int64
+	for _, t := range transfers {
+		transferHeap += t.heap
+	}
+	for _, r := range requests {
+		bodyBytes += r.Buffered
+	}
 
 	// The rest of the heap holds the configuration and the connections, which have their own limits. Its
 	// freed parts count too, because sockets cannot use them, and they return to the system only after minutes.
-	otherHeap := max(heap, load.ResidentHeap)
-	for _, t := range transfers {
-		otherHeap -= t.heap
-	}
+	otherHeap := max(heap, load.ResidentHeap) - transferHeap
 	budget := max(percentOfLimit(bufferPercent)-max(otherHeap, 0), percentOfLimit(minBufferPercent))
 
 	v.ended = heaviestTransfers(transfers, min(budget, b.hostBudget()))
 	for _, t := range v.ended {
 		b.lastReset[t.tenant] = now
-		for _, c := range t.resets {
-			v.resets[c] = true
-			b.reset[c] = resetSocket{at: now, lingering: t.lingering}
+		b.recordReset(&v, t, now)
+	}
+
+	// These resets do not get a tenant refused, because the heap may have grown for another reason.
+	for _, t := range b.bodies.decide(load, heap-transferHeap+bodyBytes, requests, v.report, now) {
+		if !v.resets[t.resets[0]] {
+			v.ended = append(v.ended, t)
+			b.recordReset(&v, t, now)
 		}
 	}
 
@@ -218,6 +220,19 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	return v
 }
 
+func (b *bufferLimiter) recordReset(v *bufferVerdict, t *transfer, now time.Time) {
+	for _, c := range t.resets {
+		v.resets[c] = true
+		b.reset[c] = resetSocket{at: now, lingering: t.lingering, isAttributed: t.route != ""}
+	}
+}
+
+// skipRound replaces decide in a round that does not list the sockets.
+func (b *bufferLimiter) skipRound(load Load, now time.Time) {
+	b.heapPercent = load.MemoryPercent
+	b.bodies.observe(load.heapBytes(), now)
+}
+
 // hostBudget returns the bytes that sockets may hold. The kernel starts to restrict all sockets of the host at two thirds
 // of its limit.
 func (b *bufferLimiter) hostBudget() int64 { return b.hostLimit * bufferPercent / 100 }
@@ -227,7 +242,7 @@ func (b *bufferLimiter) needsReports(load Load, socketBytes int64) bool {
 	isGrowing := load.MemoryPercent >= b.heapPercent+growthPercent
 	hasFullSockets := socketBytes > min(load.MemoryLimit*reportSocketPercent/100, b.hostBudget()/2)
 	totalPercent := load.MemoryPercent + int(100*socketBytes/load.MemoryLimit)
-	return isGrowing || hasFullSockets || totalPercent > reportPercent
+	return isGrowing || hasFullSockets || totalPercent > reportPercent || b.bodies.needsReports(load)
 }
 
 // lingeringBytes returns the memory of the reset sockets that the Server probably has not closed yet.
@@ -259,7 +274,8 @@ func (b *bufferLimiter) endBrokenRequests(
 			return false
 		}
 		if s, wasReset := b.reset[c]; wasReset {
-			b.reset[c] = resetSocket{at: s.at}
+			s.lingering = 0
+			b.reset[c] = s
 			return true
 		}
 		missingSince[c] = cmp.Or(b.missingSince[c], now)
@@ -276,7 +292,10 @@ func (b *bufferLimiter) endBrokenRequests(
 			// A report from well after the reset shows that the Server has not noticed it.
 			if r.Reported.Sub(b.reset[r.clientSide()].at) > LongRequestInterval/2 {
 				v.resets[r.backendSide()] = true
-				v.broken = append(v.broken, r.Route)
+				// The other Routes of a client's connection are not at fault.
+				if !b.reset[r.clientSide()].isAttributed {
+					v.broken = append(v.broken, r.Route)
+				}
 			}
 		case hasClient:
 			intact = append(intact, r)
@@ -286,13 +305,16 @@ func (b *bufferLimiter) endBrokenRequests(
 	return intact
 }
 
-// transfersOf groups the sockets into transfers, so that the limiter knows how much memory each reset would free. A
-// transfer is a client connection with its reported requests and their backend connections, or a single socket
-// without a report. Sockets that are already in resets are omitted.
-func transfersOf(
-	sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool, bufferedByteCost int64,
-) (transfers []*transfer) {
-	byClient := map[connection]*transfer{}
+// transfersOf groups the sockets into transfers, so that the limiter knows how much memory each reset would free, and
+// whose it is. A client can mix the requests for several tenants on one connection, so each request is charged to its
+// own Route. Sockets that are already in resets are omitted.
+func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, resets map[connection]bool) (transfers []*transfer) {
+	type routeOnConnection struct {
+		client connection
+		route  lb.ObjectRef
+	}
+	byRoute := map[routeOnConnection]*transfer{}
+	byClient := map[connection][]*transfer{}
 	grouped := maps.Clone(resets)
 	for _, r := range requests {
 		client := sockets[r.clientSide()]
@@ -301,7 +323,8 @@ func transfersOf(
 			continue
 		}
 
-		t := byClient[client.connection]
+		key := routeOnConnection{client.connection, r.Route}
+		t := byRoute[key]
 		if t == nil {
 			t = &transfer{
 				tenant: cmp.Or(lb.TenantID(r.Route.Namespace), client.tenant),
@@ -309,13 +332,12 @@ func transfersOf(
 				client: fairshare.Client(r.Client),
 				resets: []connection{client.connection},
 			}
-			t.add(client)
-			byClient[client.connection] = t
-			grouped[client.connection] = true
+			byRoute[key] = t
+			byClient[client.connection] = append(byClient[client.connection], t)
 			transfers = append(transfers, t)
 		}
-		t.bytes += r.heapBytes(bufferedByteCost)
-		t.heap += r.heapBytes(bufferedByteCost)
+		t.bytes += r.heapBytes()
+		t.heap += r.heapBytes()
 
 		backend, exists := sockets[r.backendSide()]
 		if exists && !grouped[backend.connection] {
@@ -326,6 +348,15 @@ func transfersOf(
 		// backend connection is spared, because with HTTP/2 it also carries the requests of other clients.
 		if exists && client.unread >= minTransferBytes {
 			t.resets = append(t.resets, backend.connection)
+		}
+	}
+
+	// Nothing shows whose data a client's socket holds. If several tenants use it, it stays with its listener.
+	for c, users := range byClient {
+		heaviest := slices.MaxFunc(users, func(a, b *transfer) int { return cmp.Compare(a.bytes, b.bytes) })
+		if !slices.ContainsFunc(users, func(t *transfer) bool { return t.tenant != heaviest.tenant }) {
+			heaviest.add(sockets[c])
+			grouped[c] = true
 		}
 	}
 
@@ -353,9 +384,8 @@ func (t *transfer) add(s serverSocket) {
 }
 
 // heaviestTransfers chooses the connections to reset when slow downloads and uploads hold too much of the
-// Server's memory. A transfer is a client connection with its backend connections, and budget is in bytes. It
-// returns those that must end so that each tenant is within its share. The tenant that holds the most loses
-// first, because that can make enough room for the others.
+// Server's memory. budget is in bytes. It returns the transfers that must end so that each tenant is within its
+// share. The tenant that holds the most loses first, because that can make enough room for the others.
 func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) {
 	var total int64
 	byTenant := map[lb.TenantID][]*transfer{}
@@ -369,10 +399,11 @@ func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) 
 
 	// A tenant's oldest entry is the next one to end.
 	var held fairshare.Tracker[lb.TenantID, *transfer]
+	freedWith := map[connection][]*fairshare.Entry[lb.TenantID, *transfer]{}
 	for id, own := range byTenant {
 		sortHeaviestFirst(own)
 		for _, t := range own {
-			held.Add(t, int(t.bytes), id)
+			freedWith[t.resets[0]] = append(freedWith[t.resets[0]], held.Add(t, int(t.bytes), id))
 		}
 	}
 
@@ -383,7 +414,9 @@ func heaviestTransfers(transfers []*transfer, budget int64) (ended []*transfer) 
 		}
 
 		ended = append(ended, next.Item)
-		next.Remove()
+		for _, entry := range freedWith[next.Item.resets[0]] {
+			entry.Remove()
+		}
 	}
 }
 

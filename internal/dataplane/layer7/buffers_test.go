@@ -2,6 +2,7 @@ package layer7
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -91,22 +92,80 @@ func TestLoneTenantCanUseFreeMemory(t *testing.T) {
 	}
 }
 
-func TestBodiesInSmallPiecesCannotFillTheHeap(t *testing.T) {
-	for heapPercent, wantResets := range map[int]bool{30: false, 70: true} {
-		s := newBufferScene()
-		s.load.MemoryPercent = heapPercent
-		heavy := s.add(12, "a", "web", "198.51.100.1", 0, 0)
-		spared := s.add(1, "b", "web", "198.51.100.2", 0, 0)
-		for i := range s.requests {
-			s.requests[i].Buffered = lb.MaxBufferedBodyBytes
-		}
+// upload adds requests with a buffered body of the largest size.
+func (s *bufferScene) upload(count int, tenant lb.TenantID) []LongRequest {
+	added := s.add(count, tenant, "web", "198.51.100.3", 0, 0)
+	for i := range added {
+		s.requests[len(s.requests)-1-i].Buffered = lb.MaxBufferedBodyBytes
+	}
+	return added
+}
 
+func TestBodiesInSmallPiecesCannotFillTheHeap(t *testing.T) {
+	for heapPercent, wantResets := range map[int]bool{8: false, 30: true} {
+		s := newBufferScene()
+		s.load.MemoryPercent = 5
+		s.round()
+
+		heavy, light := s.upload(12, "a"), s.upload(1, "b")
+		downloads := s.download(10, "c", "web", "198.51.100.2")
+		s.load.MemoryPercent = heapPercent
 		v := s.round()
+
 		heavyResets, _ := countResets(v, heavy)
-		sparedResets, _ := countResets(v, spared)
-		if (heavyResets > 0) != wantResets || sparedResets > 0 {
-			t.Errorf("heap at %d%%: got %d resets for the heavy tenant, and %d for the other", heapPercent, heavyResets, sparedResets)
+		otherResets, _ := countResets(v, append(light, downloads...))
+		if (heavyResets > 0) != wantResets || otherResets > 0 {
+			t.Errorf("heap at %d%%: got %d resets for the heavy tenant, and %d for the others", heapPercent, heavyResets, otherResets)
 		}
+	}
+}
+
+func TestFewUploadsDoNotPayForAnothersHeap(t *testing.T) {
+	s := newBufferScene()
+	s.load.MemoryLimit = 2048 * mebibyte
+	s.round()
+
+	s.load.MemoryPercent = 66
+	s.download(10, "a", "web", "198.51.100.1")
+	uploads := s.upload(2, "b")
+	if v := s.round(); len(v.resets) > 0 || v.refused["b"] {
+		clients, _ := countResets(v, uploads)
+		t.Errorf("%d uploads are reset, and these tenants are refused: %v", clients, v.refused)
+	}
+}
+
+func TestUploadsDoNotPayForEarlierGrowthOfTheHeap(t *testing.T) {
+	s := newBufferScene()
+	s.round()
+	s.load.MemoryPercent = 40 // A large configuration arrives.
+	for range 3 {
+		s.round()
+	}
+
+	s.upload(20, "a")
+	s.load.MemoryPercent += 4
+	if v := s.round(); len(v.resets) > 0 {
+		t.Errorf("got %d resets", len(v.resets))
+	}
+}
+
+func TestRequestsOnOneConnectionAreChargedToTheirOwnTenants(t *testing.T) {
+	s := newBufferScene()
+	s.load.MemoryPercent = 20
+	decoy := s.add(1, "quiet", "web", "198.51.100.1", 1, 0)[0]
+	for _, r := range s.download(100, "noisy", "web", "198.51.100.1") {
+		delete(s.sockets, r.clientSide())
+	}
+	for i := range s.requests {
+		s.requests[i].ClientRemote = decoy.ClientRemote
+	}
+
+	v := s.round()
+	if quiet := s.limiter.usage["quiet"]; v.refused["quiet"] || quiet.Bytes > 0 || quiet.Resets > 0 || !v.refused["noisy"] {
+		t.Errorf("got the refusals %v and the usage %+v, want only the noisy tenant to pay", v.refused, s.limiter.usage)
+	}
+	if late := s.round(); slices.Contains(late.broken, decoy.Route) {
+		t.Error("the quiet tenant's Route is blamed after the reset")
 	}
 }
 

@@ -1,6 +1,7 @@
 package layer7
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -70,6 +71,8 @@ type Load struct {
 	Tenants     map[lb.TenantID]TenantLoad
 }
 
+func (l Load) heapBytes() int64 { return l.MemoryLimit * int64(l.MemoryPercent) / 100 }
+
 // TenantLoad is one tenant's part of a Load.
 type TenantLoad struct {
 	// SharedConnections counts the TLS connections to the tenant's hosts on listeners that it does not own.
@@ -97,6 +100,8 @@ type limitSettings struct {
 	sharing map[lb.TenantID]bool
 	// trusted holds the peers that carry many clients, by the local address of each listener.
 	trusted map[netip.AddrPort]*lb.TrustedProxies
+	// backends is that of the Config.
+	backends map[lb.BackendID]*Backend
 	// endpoints returns the tenant of each endpoint. It builds the map on the first call, so that a change
 	// need not wait for that.
 	endpoints func() map[netip.AddrPort]lb.TenantID
@@ -114,6 +119,7 @@ func newLimitSettings(in *lb.Config, c *Config) *limitSettings {
 		sharing: map[lb.TenantID]bool{},
 		trusted: map[netip.AddrPort]*lb.TrustedProxies{},
 	}
+	s.backends = c.Backends
 	s.endpoints = sync.OnceValue(func() map[netip.AddrPort]lb.TenantID { return tenantsByEndpoint(c) })
 	for id, tenant := range in.Tenants {
 		if len(tenant.HTTPFrontends)+len(tenant.Routes) > 0 {
@@ -186,6 +192,7 @@ type limiters struct {
 	// load is the Server's last answer.
 	load     Load
 	listings listingPacer
+	former   formerEndpoints
 	resetLog rate.Sometimes
 }
 
@@ -221,14 +228,16 @@ func (d *Dataplane) enforceLimits(ctx context.Context) {
 }
 
 // limitOnce is one round of enforceLimits. It lists the Server's sockets, and applies the limits on buffer memory,
-// concurrent requests and connections. It then resets the connections above a limit, and tells the Server what to
-// refuse for each tenant. Listing sockets is expensive, so it skips the round while the Server's own counts are far
-// below all limits.
+// concurrent requests and connections. It then resets the connections above a limit and those of dead peers, and tells
+// the Server what to refuse for each tenant. Listing sockets is expensive, so it skips most rounds while the Server's
+// own counts are far below all limits.
 func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	settings := d.limitSettings.Load()
 	if settings == nil || len(settings.owners)+len(l.connections.firstSeen)+len(l.connections.usage) == 0 {
 		return nil
 	}
+
+	l.former.follow(settings)
 
 	// Apply reports a Server that does not answer. Its last Load stays in use.
 	load, answered := d.serverLoad(ctx)
@@ -238,7 +247,7 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	load = l.load
 	if answered && l.canSkipRound(settings, time.Now()) {
 		l.connections.skippedRounds = true
-		l.buffers.heapPercent = load.MemoryPercent
+		l.buffers.skipRound(load, time.Now())
 		return nil
 	}
 
@@ -252,18 +261,20 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	known := knownSockets{listeners: owners, reported: backendSides(requests)}
 	if limitsBuffers {
 		known.endpoints = settings.endpoints()
+		known.formerEndpoints = l.former.tenants
 	}
 	began := time.Now()
 	sockets, err := listSockets(bufferingStates|listenState, known.includes)
 	if err != nil {
 		return err
 	}
-	l.listings = listingPacer{next: began.Add(min(quietPauseFactor*time.Since(began), maxQuietPause))}
+	l.listings = listingPacer{last: began, next: began.Add(min(quietPauseFactor*time.Since(began), maxQuietPause))}
+	own := known.ofServer(sockets)
+	l.former.prune(sockets)
 
 	var buffers bufferVerdict
 	var reports bool
 	if limitsBuffers && load.MemoryLimit > 0 {
-		own := known.ofServer(sockets)
 		buffers = l.buffers.decide(load, own, requests, time.Now())
 		load.MemoryPercent = buffers.memoryPercent
 		d.publishBufferUsage(l, settings, buffers)
@@ -281,7 +292,7 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	d.usage.Store(&verdict.usage)
 
 	err = resetSockets(slices.DeleteFunc(sockets, func(s socket) bool {
-		return !verdict.resets[s.connection] && !buffers.resets[s.connection]
+		return !verdict.resets[s.connection] && !buffers.resets[s.connection] && !own[s.connection].isSilent
 	}))
 	if err != nil || !answered {
 		return err
@@ -403,7 +414,7 @@ func openConnections(sockets []socket, owners map[netip.AddrPort]lb.TenantID) ma
 
 // knownSockets holds the addresses by which the Server's sockets are found, each with its tenant.
 type knownSockets struct {
-	listeners, endpoints map[netip.AddrPort]lb.TenantID
+	listeners, endpoints, formerEndpoints map[netip.AddrPort]lb.TenantID
 	// reported holds the backend connections of long requests, also to endpoints that have been removed.
 	reported map[connection]lb.TenantID
 }
@@ -420,7 +431,8 @@ func (k knownSockets) includes(c connection) bool {
 	_, isClient := k.listeners[c.local]
 	_, isReported := k.reported[c]
 	_, reachesEndpoint := k.endpoints[c.remote]
-	return isClient || isReported || reachesEndpoint
+	_, reachesFormerEndpoint := k.formerEndpoints[c.remote]
+	return isClient || isReported || reachesEndpoint || reachesFormerEndpoint
 }
 
 // ofServer selects the Server's own client and backend connections from the sockets that k includes, each with
@@ -445,7 +457,7 @@ func (k knownSockets) ofServer(sockets []socket) map[connection]serverSocket {
 		case isReported:
 			selected[s.connection] = serverSocket{socket: s, tenant: tenant}
 		case users[s.user]:
-			selected[s.connection] = serverSocket{socket: s, tenant: k.endpoints[s.remote]}
+			selected[s.connection] = serverSocket{socket: s, tenant: cmp.Or(k.endpoints[s.remote], k.formerEndpoints[s.remote])}
 		}
 	}
 	return selected

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/socketmem"
+	"fairlead.dev/fairlead/internal/util/deadpeer"
 )
 
 // To list the Server's sockets, the kernel walks those of all programs, even in other network namespaces. The Server's own
-// counts are cheap. While they show that no limit is near, the list only updates metrics, and the proxy reads it rarely.
+// counts are cheap. While they show that no limit is near, the list only updates metrics and finds dead peers, and the
+// proxy reads it rarely.
 const (
 	// The pause after such a list is a multiple of the time that it took.
 	quietPauseFactor = 500
@@ -20,8 +22,8 @@ const (
 
 // listingPacer holds the results of the last round that listed the sockets.
 type listingPacer struct {
-	// next is when the metrics need another list.
-	next time.Time
+	// last is its time, and next is when the metrics need another list.
+	last, next time.Time
 	// wasQuiet is true if the round left the Server without refusals and reports.
 	wasQuiet bool
 }
@@ -31,6 +33,10 @@ type listingPacer struct {
 func (l *limiters) canSkipRound(settings *limitSettings, now time.Time) bool {
 	load := l.load
 	if load.MemoryLimit == 0 || !l.listings.wasQuiet || now.After(l.listings.next) {
+		return false
+	}
+
+	if load.Connections > 0 && now.Sub(l.listings.last) > deadpeer.PollInterval {
 		return false
 	}
 

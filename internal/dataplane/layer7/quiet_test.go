@@ -23,6 +23,7 @@ func TestRoundIsSkippedOnlyFarFromAllLimits(t *testing.T) {
 		"full sockets":         {func(l *limiters, _ *limitSettings) { l.load.SocketBytes = 1 << 29 }, false},
 		"refusals in force":    {func(l *limiters, _ *limitSettings) { l.listings.wasQuiet = false }, false},
 		"outdated metrics":     {func(l *limiters, _ *limitSettings) { l.listings.next = now.Add(-1) }, false},
+		"peers may be dead":    {func(l *limiters, _ *limitSettings) { l.listings.last = now.Add(-time.Minute) }, false},
 		"Server without count": {func(l *limiters, _ *limitSettings) { l.load.MemoryLimit = 0 }, false},
 		"new quota":            {func(_ *limiters, s *limitSettings) { s.quotas = map[lb.TenantID]lb.Limits{"blue": {Connections: 30}} }, false},
 	} {
@@ -30,7 +31,7 @@ func TestRoundIsSkippedOnlyFarFromAllLimits(t *testing.T) {
 		l := &limiters{
 			buffers:  newBufferLimiter(1 << 40),
 			load:     Load{MemoryLimit: 2 << 30, Connections: 1, Tenants: map[lb.TenantID]TenantLoad{}},
-			listings: listingPacer{next: now.Add(time.Second), wasQuiet: true},
+			listings: listingPacer{last: now, next: now.Add(time.Second), wasQuiet: true},
 		}
 		l.connections.decide(settings.quotas, nil, Load{}, 10_000)
 

@@ -143,6 +143,7 @@ func (l *Listener) object() lb.ObjectRef {
 // Certificate is a valid pair of a chain and an RSA or ECDSA key. Never log it, and write it only to
 // the directory that is meant for keys.
 type Certificate struct {
+	// ChainPEM and KeyPEM are the text that was parsed. Servers get the result of lb.EncodeCertificate instead.
 	ChainPEM, KeyPEM []byte
 	Parsed           *tls.Certificate
 }

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/util/deadpeer"
 	"golang.org/x/sys/unix"
 )
 
@@ -18,6 +19,8 @@ const (
 
 	// diagMemory is INET_DIAG_SKMEMINFO, an array of 32-bit values with the indexes SK_MEMINFO_*.
 	diagMemory = 7
+	// diagInfo is INET_DIAG_INFO, a struct tcp_info.
+	diagInfo = 2
 
 	// openStates selects the states in which data can still arrive or be sent by the application.
 	openStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_CLOSE_WAIT
@@ -36,6 +39,8 @@ type socket struct {
 	// memory is the kernel memory of the socket's buffers in bytes, which cgroup v2 charges to its
 	// process. unread is the part that holds received data.
 	memory, unread int64
+	// isSilent is true if the peer has vanished.
+	isSilent bool
 
 	family byte
 	id     [idLen]byte
@@ -97,14 +102,14 @@ func diagRequest(family byte, states uint32, id []byte) []byte {
 	request := make([]byte, diagRequestLen)
 	request[0] = family
 	request[1] = unix.IPPROTO_TCP
-	request[2] = 1 << (diagMemory - 1)
+	request[2] = 1<<(diagMemory-1) | 1<<(diagInfo-1)
 	binary.NativeEndian.PutUint32(request[4:], states)
 	copy(request[requestID:], id)
 	return request
 }
 
-// parseSocket decodes one entry of a sock_diag dump: an inet_diag_msg, and the attribute with the socket's memory
-// use.
+// parseSocket decodes one entry of a sock_diag dump: an inet_diag_msg, and the attributes with the socket's memory
+// use and TCP state.
 func parseSocket(family byte, message []byte, attrs nl.Attrs) socket {
 	s := socket{
 		state:  1 << message[messageState],
@@ -120,6 +125,15 @@ func parseSocket(family byte, message []byte, attrs nl.Attrs) socket {
 		field := func(index int) int64 { return int64(int32(binary.NativeEndian.Uint32(info[4*index:]))) }
 		s.unread = field(unix.SK_MEMINFO_RMEM_ALLOC)
 		s.memory = s.unread + field(unix.SK_MEMINFO_WMEM_QUEUED) + field(unix.SK_MEMINFO_FWD_ALLOC)
+	}
+
+	const retransmits, probes, lastAck = 2, 3, 56 // These are offsets in struct tcp_info.
+	if info := attrs.Find(diagInfo); len(info) >= lastAck+4 {
+		s.isSilent = deadpeer.IsSilent(&unix.TCPInfo{
+			Retransmits:   info[retransmits],
+			Probes:        info[probes],
+			Last_ack_recv: binary.NativeEndian.Uint32(info[lastAck:]),
+		})
 	}
 	return s
 }

@@ -83,6 +83,57 @@ func HangingRequests(largeHeaders int) Attack {
 	return Attack{Name: "hanging requests", IsBurst: true, bytesPerConnection: 12 << 20, open: open, usesTLS: true}
 }
 
+// SmallPieces returns the Attack of clients that send chunked bodies so slowly that the proxy reads each 512 bytes
+// separately. It takes about 40 seconds.
+func SmallPieces() Attack {
+	const pieces, pieceBytes, clients = 2800, 512, 24
+	open := func(_ context.Context, c net.Conn, host string) error {
+		_ = c.SetDeadline(time.Time{})
+		fmt.Fprintf(c, "POST /upload HTTP/1.1\r\nHost: %s\r\nTransfer-Encoding: chunked\r\n\r\n", host)
+		for range pieces {
+			if _, err := fmt.Fprintf(c, "%x\r\n%s\r\n", pieceBytes, make([]byte, pieceBytes)); err != nil {
+				return err
+			}
+			time.Sleep(15 * time.Millisecond)
+		}
+		return nil
+	}
+	return Attack{Name: "small pieces", ParallelClients: clients, bytesPerConnection: pieces * (16 << 10), open: open}
+}
+
+// StreamsWithDecoys is like Streams on the plain port, but most requests of each connection are for another host. Those
+// are uploads that never start.
+func StreamsWithDecoys(otherHost string) Attack {
+	const downloads, decoys = 48, 64
+	open := func(_ context.Context, c net.Conn, host string) error {
+		frames, err := startHTTP2(c)
+		if err != nil {
+			return err
+		}
+
+		var block bytes.Buffer
+		encoder := hpack.NewEncoder(&block)
+		for i := range uint32(downloads + decoys) {
+			method, authority, path := http.MethodGet, host, fmt.Sprint("/download?bytes=", endless)
+			if i >= downloads {
+				method, authority, path = http.MethodPost, otherHost, "/"
+			}
+			block.Reset()
+			for _, h := range [][2]string{{":method", method}, {":scheme", "http"}, {":authority", authority}, {":path", path}} {
+				_ = encoder.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]}) // A bytes.Buffer accepts everything.
+			}
+
+			request := http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: block.Bytes(), EndHeaders: true, EndStream: i < downloads}
+			if err := frames.WriteHeaders(request); err != nil {
+				return err
+			}
+		}
+		time.Sleep(300 * time.Millisecond)
+		return nil
+	}
+	return Attack{Name: "streams with decoys", ParallelClients: 1, bytesPerConnection: 18 << 20, open: open}
+}
+
 // Attacks returns each Attack that fills buffers or connections. The Target must compress text with zstd if a client
 // asks for that, and must buffer chunked request bodies.
 func Attacks() []Attack {
@@ -211,12 +262,18 @@ func stallStreams(size int, encoding string) func(context.Context, net.Conn, str
 	}
 }
 
+// startHTTP2 begins a connection whose streams have no window for a response body.
+func startHTTP2(c net.Conn) (*http2.Framer, error) {
+	fmt.Fprint(c, http2.ClientPreface)
+	frames := http2.NewFramer(c, c)
+	return frames, frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+}
+
 // openStreams sends as many requests as one HTTP/2 connection can have.
 func openStreams(c net.Conn, host, path string, headers ...hpack.HeaderField) (*http2.Framer, error) {
 	secure := tls.Client(c, &tls.Config{ServerName: host, NextProtos: []string{"h2"}, InsecureSkipVerify: true})
-	fmt.Fprint(secure, http2.ClientPreface)
-	frames := http2.NewFramer(secure, secure)
-	if err := frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize}); err != nil {
+	frames, err := startHTTP2(secure)
+	if err != nil {
 		return nil, err
 	}
 

@@ -44,7 +44,7 @@ func applyBalancing(c *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, k
 	switch {
 	case b.Hashed:
 		c.LbPolicy = clusterv3.Cluster_RING_HASH
-	case b.RoundRobin:
+	case b.RoundRobin, kind == forUpgrades: // Without ejection, least request would prefer a Pod that refuses upgrades.
 		settings := &clusterv3.Cluster_RoundRobinLbConfig{SlowStartConfig: slowStart}
 		c.LbConfig = &clusterv3.Cluster_RoundRobinLbConfig_{RoundRobinLbConfig: settings}
 	default:

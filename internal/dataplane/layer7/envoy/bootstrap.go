@@ -60,7 +60,8 @@ func inlineHeaders() string {
 // worker has its own copies, which therefore start with few bins.
 //
 // As its heap grows, Envoy first resets the complete HTTP/2 responses that clients do not read, which the
-// proxy cannot see. It then closes idle connections and the streams with the largest buffers, and
+// proxy cannot see. That timeout is short, because clients can make the heap hold all that Envoy copies during it.
+// Envoy then closes idle connections and the streams with the largest buffers, and
 // only then refuses work. Refused HTTP/2 requests also hold memory until their clients read the responses, so
 // Envoy finally closes the HTTP/2 connections that send more. The last threshold leaves room for memory outside
 // the heap. A connection with many HTTP/2 requests takes turns with the others.
@@ -186,7 +187,7 @@ const bootstrap = `{
         "triggers": [{"name": "heap", "threshold": {"value": 0.5}}],
         "typed_config": {
           "@type": "type.googleapis.com/envoy.config.overload.v3.ScaleTimersOverloadActionConfig",
-          "timer_scale_factors": [{"timer": "HTTP_DOWNSTREAM_STREAM_FLUSH", "min_timeout": "2s"}]
+          "timer_scale_factors": [{"timer": "HTTP_DOWNSTREAM_STREAM_FLUSH", "min_timeout": "0.5s"}]
         }
       },
       {

@@ -1,12 +1,10 @@
 package envoy
 
 import (
-	"crypto/ecdsa"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
 	"time"
@@ -21,14 +19,15 @@ import (
 type certificate struct {
 	source *layer7.Certificate
 	secret *resource
-	// problem says why Envoy cannot use the certificate, or is empty.
+	// problem says why Envoy has rejected the certificate, or is empty. lb.ParseCertificate should prevent that.
 	problem string
 }
 
 func secretName(id lb.CertificateID) string { return string(id.Tenant) + "/" + id.Name }
 
 func newCertificate(id lb.CertificateID, c *layer7.Certificate) *certificate {
-	return &certificate{source: c, secret: newSecret(secretName(id), c.ChainPEM, c.KeyPEM), problem: checkCertificate(c)}
+	chain, key := lb.EncodeCertificate(c.Parsed)
+	return &certificate{source: c, secret: newSecret(secretName(id), chain, key)}
 }
 
 func inline(b []byte) *corev3.DataSource {
@@ -81,41 +80,6 @@ func generateSelfSigned() (keyPair, error) {
 		chain: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
 		key:   pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}),
 	}, nil
-}
-
-// checkCertificate returns why Envoy would reject a tenant's certificate, or "" if no reason is known. Finding
-// that out before sending it gives the Route's owner a clearer message, and saves two listener updates.
-func checkCertificate(c *layer7.Certificate) string {
-	leaf, err := x509.ParseCertificate(c.Parsed.Certificate[0])
-	if err != nil {
-		return err.Error()
-	}
-	switch key := leaf.PublicKey.(type) {
-	case *rsa.PublicKey:
-		if key.N.BitLen() < 2048 {
-			return "its RSA key has fewer than 2048 bits"
-		}
-	case *ecdsa.PublicKey:
-		if key.Params().BitSize < 256 {
-			return "its ECDSA key has fewer than 256 bits"
-		}
-	}
-	if leaf.Subject.CommonName == "" && len(leaf.DNSNames)+len(leaf.IPAddresses)+len(leaf.URIs)+len(leaf.EmailAddresses) == 0 {
-		return "it has neither a common name nor a subject alternative name"
-	}
-	commonName := asn1.ObjectIdentifier{2, 5, 4, 3}
-	for _, attribute := range leaf.Subject.Names {
-		if attribute.Type.Equal(commonName) && attribute.Value == "" {
-			return "its subject has an empty common name"
-		}
-	}
-	tlsFeature := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 24}
-	for _, extension := range leaf.Extensions {
-		if extension.Id.Equal(tlsFeature) {
-			return "it requires OCSP stapling"
-		}
-	}
-	return ""
 }
 
 // unusableCertificates returns why Envoy cannot use some of the certificates that a listener needs. The

@@ -176,6 +176,7 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	}
 	if use.kind == forMirrors {
 		options.CommonHttpProtocolOptions.MaxStreamDuration = durationpb.New(maxMirrorDuration)
+		options.HttpFilters = mirrorFilters()
 	}
 	c.TypedExtensionProtocolOptions = map[string]*anypb.Any{string(proto.MessageName(options)): pack(options)}
 	switch {
@@ -261,7 +262,8 @@ func upstreamTLS(b *layer7.Backend, alpn ...string) *tlsv3.UpstreamTlsContext {
 	}
 	common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: validation}
 	if c := b.ClientCertificate; c != nil {
-		common.TlsCertificates = []*tlsv3.TlsCertificate{{CertificateChain: inline(c.ChainPEM), PrivateKey: inline(c.KeyPEM)}}
+		chain, key := lb.EncodeCertificate(c.Parsed)
+		common.TlsCertificates = []*tlsv3.TlsCertificate{{CertificateChain: inline(chain), PrivateKey: inline(key)}}
 	}
 	return &tlsv3.UpstreamTlsContext{CommonTlsContext: common, Sni: b.Verify.ServerName}
 }

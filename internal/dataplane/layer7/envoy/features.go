@@ -1,7 +1,12 @@
 package envoy
 
 import (
+	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
+	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
+	actionv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/matcher/action/v3"
 	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/proto"
@@ -29,6 +34,7 @@ var ruleFeatures = []ruleFeature{
 	{implements: matchFeatures, apply: applyMatch},
 	// Preflight requests have no credentials, and reach no backend.
 	{implements: lb.FeatureCORS, apply: applyCORS, filter: &corsFilter},
+	{apply: applyGRPCWeb, filter: &grpcWebFilter},
 	{implements: lb.FeatureDeniedSources, apply: applyDeniedSources, filter: &deniedSourcesFilter},
 	{implements: lb.FeatureSourceRanges, apply: applySourceRanges, filter: &ruleSourcesFilter},
 	// The limits also apply to attempts to guess a password.
@@ -67,9 +73,9 @@ func (*Server) Features() lb.Features {
 type httpFilter struct {
 	name   string
 	config proto.Message
-	// skipForUpgrades is true if the filter must not see WebSockets. A filter that restricts access
-	// must not set it, because the client decides whether a request is an upgrade.
-	skipForUpgrades bool
+	// skipIf lists the kinds of requests that the filter must not see. A filter that restricts access must
+	// have none, because the client decides what kind its request is.
+	skipIf []*xdsmatcherv3.Matcher_MatcherList_Predicate
 }
 
 // enable makes the filter run for a route, with the given settings.
@@ -80,8 +86,33 @@ func (f *httpFilter) enable(route *routev3.Route, settings proto.Message) {
 	route.TypedPerFilterConfig[f.name] = pack(settings)
 }
 
+// enableWithoutSettings makes the filter run for a route, as the listener configures it.
+func (f *httpFilter) enableWithoutSettings(route *routev3.Route) { f.enable(route, onlyEnabled()) }
+
+func onlyEnabled() *routev3.FilterConfig { return &routev3.FilterConfig{Config: &anypb.Any{}} }
+
+// listenerConfig returns the filter's configuration, wrapped so that the requests in skipIf skip it.
+func (f *httpFilter) listenerConfig() proto.Message {
+	if len(f.skipIf) == 0 {
+		return f.config
+	}
+
+	skip := &xdscorev3.TypedExtensionConfig{Name: "skip", TypedConfig: pack(&actionv3.SkipFilter{})}
+	list := &xdsmatcherv3.Matcher_MatcherList{}
+	for _, predicate := range f.skipIf {
+		list.Matchers = append(list.Matchers, &xdsmatcherv3.Matcher_MatcherList_FieldMatcher{
+			Predicate: predicate,
+			OnMatch:   &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{Action: skip}},
+		})
+	}
+	return &matchingv3.ExtensionWithMatcher{
+		XdsMatcher:      &xdsmatcherv3.Matcher{MatcherType: &xdsmatcherv3.Matcher_MatcherList_{MatcherList: list}},
+		ExtensionConfig: &corev3.TypedExtensionConfig{Name: f.name, TypedConfig: pack(f.config)},
+	}
+}
+
 // enabledWithoutSettings returns an entry of TypedPerFilterConfig that only makes its filter run.
-func enabledWithoutSettings() *anypb.Any { return pack(&routev3.FilterConfig{Config: &anypb.Any{}}) }
+func enabledWithoutSettings() *anypb.Any { return pack(onlyEnabled()) }
 
 // httpFilterChain returns a listener's HTTP filters in the order of execution. All but the router are disabled by
 // default, and each route or table enables those that it needs. A rule can therefore start to use a feature without
@@ -98,13 +129,9 @@ func httpFilterChain(l *layer7.Listener) (chain []*hcmv3.HttpFilter) {
 	}
 
 	for _, f := range filters {
-		config := f.config
-		if f.skipForUpgrades {
-			config = unlessUpgrade(f)
-		}
 		chain = append(chain, &hcmv3.HttpFilter{
 			Name:       f.name,
-			ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(config)},
+			ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(f.listenerConfig())},
 			Disabled:   true,
 		})
 	}

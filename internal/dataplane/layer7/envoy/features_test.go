@@ -35,6 +35,7 @@ func exampleRules() []*lb.Rule {
 		Match:           lb.Match{PathType: lb.PathPrefix, Path: "/shop"},
 		Backend:         web,
 		BufferBody:      true,
+		GRPCWeb:         true,
 		CORS:            &lb.CORS{AllowOrigins: []string{"*"}, IngressStyle: true},
 		ResponseHeaders: skipping,
 	}, {
@@ -133,6 +134,8 @@ func TestEveryFieldOfARuleReachesEnvoy(t *testing.T) {
 	ignored = slices.DeleteFunc(ignored, irrelevant.MatchString)
 	// Requests have no status. The redirect to a slash depends on the other rules, so the table adds it.
 	ignored = slices.DeleteFunc(ignored, regexp.MustCompile(`(Request|RequestHeaders|SetHeaders)\.(\w+\.)?SkipErrors$|\.RedirectToSlash$`).MatchString)
+	// These select the variant of a Route, or matter while its hosts are merged.
+	ignored = slices.DeleteFunc(ignored, regexp.MustCompile(`^Match\.(Style\.|WrittenAs|YieldsToRestrictions)|\.Inherited$`).MatchString)
 	// Envoy reads Host.ClientAuth instead.
 	ignored = slices.DeleteFunc(ignored, regexp.MustCompile(`^ClientAuth\b`).MatchString)
 	if len(ignored) > 0 {
@@ -146,12 +149,12 @@ func TestEnvoyImplementsEveryFeature(t *testing.T) {
 	}
 }
 
-func TestUpgradesPassEveryFilterButTheBodyLimit(t *testing.T) {
+func TestUpgradesPassEveryFilterButThoseForBodies(t *testing.T) {
 	var names []string
 	for _, f := range httpFilterChain(&layer7.Listener{}) {
 		names = append(names, f.Name)
 		skipped := f.GetTypedConfig().MessageIs(&matchingv3.ExtensionWithMatcher{})
-		if skipped != (f.Name == bodyLimitFilter.name) {
+		if skipped != (f.Name == bodyLimitFilter.name || f.Name == bufferBodyFilter.name) {
 			t.Errorf("upgrades skip the filter %s: %t", f.Name, skipped)
 		}
 	}

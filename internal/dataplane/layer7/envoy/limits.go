@@ -17,11 +17,13 @@ import (
 	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/deadpeer"
 )
 
 // Envoy limits connections per filter chain and requests per cluster, but a tenant has many of each.
@@ -102,15 +104,22 @@ func needsShortPath(step lb.Step) bool {
 
 // socketOptions returns the options of all TCP sockets. Accepted sockets inherit them from their listener.
 //
+// Keepalives end the quiet streams of peers that have vanished. Envoy answers the HTTP/2 pings of both sides itself,
+// so they cannot notice that. Its own pings are no option, because gRPC servers limit them.
+//
 // Do not change the options of listeners between releases. A running Envoy would replace its listening sockets
 // during the upgrade, and the kernel would reset the connections that it has not accepted yet.
 func socketOptions() []*corev3.SocketOption {
-	const protocolTCP, notSentLowWatermark = 6, 25 // IPPROTO_TCP and TCP_NOTSENT_LOWAT on Linux
-	return []*corev3.SocketOption{{
-		Level: protocolTCP,
-		Name:  notSentLowWatermark,
-		Value: &corev3.SocketOption_IntValue{IntValue: maxUnsentBytes},
-	}}
+	option := func(level, name, value int64) *corev3.SocketOption {
+		return &corev3.SocketOption{Level: level, Name: name, Value: &corev3.SocketOption_IntValue{IntValue: value}}
+	}
+	return []*corev3.SocketOption{
+		option(unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes),
+		option(unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, int64(deadpeer.KeepaliveIdle.Seconds())),
+		option(unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, int64(deadpeer.KeepaliveInterval.Seconds())),
+		option(unix.IPPROTO_TCP, unix.TCP_KEEPCNT, deadpeer.KeepaliveProbes),
+		option(unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
+	}
 }
 
 // quotaFilter closes new connections while the tenant's runtime key is set. Its bucket has no tokens.

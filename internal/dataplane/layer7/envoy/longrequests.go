@@ -127,18 +127,18 @@ func (l *longRequests) recordHTTP(entry *datav3.HTTPAccessLogEntry) {
 	common := entry.GetCommonProperties()
 	// The counts on the wire include headers and framing, so a difference remains only while a body waits.
 	unsent := func(body, onWire uint64) int64 { return int64(max(body, onWire) - onWire) }
-	bytes := unsent(entry.GetResponse().GetResponseBodyBytes(), common.GetDownstreamWireBytesSent()) +
-		unsent(entry.GetRequest().GetRequestBodyBytes(), common.GetUpstreamWireBytesSent())
-
-	// A body that Envoy discards is never sent, but takes no memory.
-	bytes = min(bytes, 2*streamWindowBytes)
+	bytes := unsent(entry.GetResponse().GetResponseBodyBytes(), common.GetDownstreamWireBytesSent())
 
 	var buffered int64
 	if common.GetMetadata().GetFilterMetadata()[metadataNamespace].GetFields()[bufferedKey] != nil {
-		// Envoy can keep such a body after it has sent it, for a retry or because the backend does not read it.
-		// The rest of a larger one can then fill the enlarged buffer again.
-		buffered = int64(min(entry.GetRequest().GetRequestBodyBytes(), 2*lb.MaxBufferedBodyBytes))
+		// Envoy keeps such a body after it has sent it, for a retry.
+		buffered = int64(min(entry.GetRequest().GetRequestBodyBytes(), lb.MaxBufferedBodyBytes))
+	} else {
+		bytes += unsent(entry.GetRequest().GetRequestBodyBytes(), common.GetUpstreamWireBytesSent())
 	}
+
+	// A body that Envoy discards is never sent, but takes no memory.
+	bytes = min(bytes, 2*streamWindowBytes)
 	l.record(common, layer7.LongRequest{
 		Route:       parseRouteName(common.GetRouteName()),
 		Unsent:      bytes,

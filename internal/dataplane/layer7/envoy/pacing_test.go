@@ -9,7 +9,6 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/test/golden"
 )
 
 func TestPacerBoundsDrainingMemory(t *testing.T) {
@@ -135,8 +134,7 @@ func TestPacedHostDoesNotKeepRejectedCertificate(t *testing.T) {
 	f.apply(shared("a.test", old), shared("b.test", old))
 	f.server.newest().pacer.charge("blue", defaultMemoryLimit)
 
-	f.certificates[old] = golden.Certificate()
-	f.certificates[old].ChainPEM = []byte("refused!")
+	f.certificates[old] = refusedCertificate()
 	f.apply(shared("a.test", next), shared("b.test", old))
 
 	if chains := withoutHashes(f.names(chainType)); slices.Contains(chains, secureName+"/_old") {

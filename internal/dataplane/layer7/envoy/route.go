@@ -92,6 +92,9 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 		route.Action = &routev3.Route_Redirect{Redirect: &routev3.RedirectAction{}}
 	case rule.Backend != lb.BackendID{} || len(rule.Split) > 0:
 		route.Action = &routev3.Route_Route{Route: &routev3.RouteAction{}}
+	case rule.CORS != nil && rule.Response == nil:
+		// Envoy adds headers to refusals only on a forwarding route. Its cluster does not exist, which gives status 503.
+		route.Action = &routev3.Route_Route{Route: &routev3.RouteAction{}}
 	default:
 		route.Action = directResponse(http.StatusServiceUnavailable)
 	}

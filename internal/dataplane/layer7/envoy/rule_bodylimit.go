@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
@@ -19,7 +20,11 @@ const (
 
 // bodyLimitFilter runs a filter that the route supplies, because bodyLimitType has no settings per
 // route. The messages of a WebSocket must not count as a request body.
-var bodyLimitFilter = httpFilter{name: "body-limit", config: &filterchainv3.FilterChainConfig{}, skipForUpgrades: true}
+var bodyLimitFilter = httpFilter{
+	name:   "body-limit",
+	config: &filterchainv3.FilterChainConfig{},
+	skipIf: []*xdsmatcherv3.Matcher_MatcherList_Predicate{isUpgrade()},
+}
 
 // applyBodyLimit makes Envoy refuse requests whose body exceeds the rule's MaxBodyBytes.
 func applyBodyLimit(route *routev3.Route, rule *lb.Rule) {

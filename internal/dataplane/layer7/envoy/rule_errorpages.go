@@ -47,18 +47,12 @@ func applyErrorPages(route *routev3.Route, rule *lb.Rule) {
 		return
 	}
 
-	const originalURI = "%PATH(WQ:ORIG_OR_PATH)%"
-	if rule.RewritePath != "" || rule.RewritePrefix != "" {
-		// originalURI reads this header after the rewrite.
-		route.RequestHeadersToAdd = append(route.RequestHeadersToAdd, setHeader("x-envoy-original-path", originalURI))
-	}
-
 	headers := []*corev3.HeaderValueOption{
 		setHeader(errorPageHeader, escapeFormat(errorCluster(pages))),
 		setHeader("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"), // See keepClient.
 		setHeader(lb.ErrorStatusHeader, "%RESPONSE_CODE%"),
 		setHeader(lb.ErrorFormatHeader, "%REQ(ACCEPT)%"),
-		setHeader("x-original-uri", originalURI),
+		setHeader("x-original-uri", "%DYNAMIC_METADATA("+metadataNamespace+":"+originalKey+")%"),
 	}
 	// Without a scheme, Envoy would build the URL from X-Forwarded-Proto, which a rule can change.
 	sameURL := &routev3.RedirectAction{SchemeRewriteSpecifier: &routev3.RedirectAction_SchemeRedirect{SchemeRedirect: "http"}}
@@ -93,11 +87,11 @@ func errorCluster(pages *lb.ErrorPages) string {
 func needsPage(pages *lb.ErrorPages) *xdsmatcherv3.Matcher_MatcherList_Predicate {
 	// Envoy cannot route an upgrade or an unfinished upload again. After trying, it would never send an
 	// error that has no body.
-	isUpgrade := inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "connection"}, "upgrade") // See dropConnectionOptions.
+	upgrades := inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "connection"}, "upgrade") // See dropConnectionOptions.
 	isUploading := inputEquals(&matcherv3.HttpResponseHeaderMatchInput{HeaderName: requestDurationHeader}, durationUnit)
 
 	all := &xdsmatcherv3.Matcher_MatcherList_Predicate_PredicateList{}
-	all.Predicate = append(all.Predicate, hasAnyStatus(pages.Statuses), negatePredicate(isUpgrade), negatePredicate(isUploading))
+	all.Predicate = append(all.Predicate, hasAnyStatus(pages.Statuses), negatePredicate(upgrades), negatePredicate(isUploading))
 	if pages.ProxyErrorsOnly {
 		all.Predicate = append(all.Predicate, inputEquals(&matcherv3.HttpResponseLocalReplyMatchInput{}, "true"))
 	}
@@ -159,14 +153,14 @@ func errorPageRoutes(l *layer7.Listener, parts []*routePart) []byte {
 	return encode(host)
 }
 
-// originalKey marks a client's request. Envoy's own request for the error page has no metadata.
+// originalKey holds the path of a client's request before any rewrite. Envoy's own request for the error page has no metadata.
 const originalKey = "original"
 
 func markOriginal() *tometadatav3.Config {
 	removeDuration := saveHeader(requestDurationHeader, requestDurationHeader) // The filter removes only what it saves.
 	removeDuration.Remove = true
 	return &tometadatav3.Config{
-		RequestRules:  []*tometadatav3.Config_Rule{saveHeader(":method", originalKey)},
+		RequestRules:  []*tometadatav3.Config_Rule{saveHeader(":path", originalKey)},
 		ResponseRules: []*tometadatav3.Config_Rule{removeDuration},
 	}
 }

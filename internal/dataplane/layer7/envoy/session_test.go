@@ -36,6 +36,16 @@ type fixture struct {
 	sources      []netip.Prefix
 }
 
+// refusedPEM is how the chain of refusedCertificate starts.
+const refusedPEM = "-----BEGIN CERTIFICATE-----\nAAAA"
+
+// refusedCertificate returns a certificate that the Envoy of newFixture rejects.
+func refusedCertificate() *layer7.Certificate {
+	c := golden.Certificate()
+	c.Parsed.Certificate = [][]byte{{0, 0, 0}}
+	return c
+}
+
 // newFixture returns a fixture whose Envoy rejects the resources that contain the text "refused!".
 func newFixture(t *testing.T) *fixture {
 	server, dir := startServer(t, Options{}, &layer7.Config{})
@@ -45,7 +55,9 @@ func newFixture(t *testing.T) *fixture {
 		backends:     map[lb.BackendID]*layer7.Backend{},
 		certificates: map[lb.CertificateID]*layer7.Certificate{},
 	}
-	f.refuse = func(m proto.Message) bool { return bytes.Contains(encode(m), []byte("refused!")) }
+	f.refuse = func(m proto.Message) bool {
+		return bytes.Contains(encode(m), []byte("refused!")) || bytes.Contains(encode(m), []byte(refusedPEM))
+	}
 	f.connect(server, dir)
 	return f
 }
@@ -174,7 +186,7 @@ func TestRejectedRewriteAffectsOnlyItsRoute(t *testing.T) {
 func TestRejectedCertificateAffectsOnlyItsHost(t *testing.T) {
 	f := newFixture(t)
 	good, bad := f.host("a.test", f.rule("good", "/")), f.host("b.test", f.rule("bad", "/"))
-	f.certificates[bad.Certificate].ChainPEM = []byte("refused!")
+	f.certificates[bad.Certificate] = refusedCertificate()
 	f.expect("rejected Routes", f.apply(good, bad), "bad")
 	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/a.test")
 
@@ -234,7 +246,7 @@ func TestRejectedChainIsSentAgainOnlyWithAnotherCertificate(t *testing.T) {
 	}
 
 	f.certificates[bad.Certificate] = golden.Certificate()
-	f.certificates[bad.Certificate].ChainPEM = []byte("renewed")
+	f.certificates[bad.Certificate].Parsed.Certificate[0] = []byte("renewed")
 	f.apply(bad)
 	if got := rejections.Load(); got != 1 {
 		t.Errorf("Envoy got the chain %d times after a renewal, want 1", got)

@@ -58,7 +58,6 @@ var mergeFilter = httpFilter{name: "merge-slashes", config: &extauthzv3.ExtAuthz
 var rematchingFilters = []string{
 	deniedSourcesFilter.name, ruleSourcesFilter.name, corsFilter.name, authenticationFilter.name, sessionFilter.name,
 	headerAliasesFilter.name, passwordFilter.name,
-	bufferBodyFilter.name, // It has no settings, and does no harm to a route that would stream.
 }
 
 // mergeSlashes returns a VirtualHost message with a route that precedes a host's rules, and takes the paths

@@ -3,12 +3,9 @@ package envoy
 import (
 	"strings"
 
-	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
-	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
-	actionv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/common/matcher/action/v3"
 	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 )
@@ -27,18 +24,10 @@ func disguiseUpgrades() *corev3.TypedExtensionConfig {
 		headerMutation(replaceHeader("upgrade", "websocket")))
 }
 
-// unlessUpgrade wraps a filter so that upgrades skip it. A separate list of filters for upgrades would add
-// 8 KiB to every filter chain. Envoy removes the Upgrade header from all other requests.
-func unlessUpgrade(f *httpFilter) *matchingv3.ExtensionWithMatcher {
-	skip := &xdscorev3.TypedExtensionConfig{Name: "skip", TypedConfig: pack(&actionv3.SkipFilter{})}
-	list := &xdsmatcherv3.Matcher_MatcherList{Matchers: []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher{{
-		Predicate: inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "upgrade"}, "websocket"),
-		OnMatch:   &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{Action: skip}},
-	}}}
-	return &matchingv3.ExtensionWithMatcher{
-		XdsMatcher:      &xdsmatcherv3.Matcher{MatcherType: &xdsmatcherv3.Matcher_MatcherList_{MatcherList: list}},
-		ExtensionConfig: &corev3.TypedExtensionConfig{Name: f.name, TypedConfig: pack(f.config)},
-	}
+// isUpgrade selects the upgrades for httpFilter.skipIf. A separate list of filters for them would add 8 KiB to every
+// filter chain. Envoy removes the Upgrade header from all other requests.
+func isUpgrade() *xdsmatcherv3.Matcher_MatcherList_Predicate {
+	return inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "upgrade"}, "websocket")
 }
 
 // restoreUpgrade undoes disguiseUpgrades.

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"strings"
+	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -189,4 +190,28 @@ func testAccessDuringRestart(e *env) {
 	e.applyConfig(config)
 	e.equal("the request that waited", <-answer, "a")
 	ping()
+}
+
+// A script can tell a refusal from a network error only if the refusal has the CORS headers.
+func TestEnvoyAddsCORSHeadersToRefusalsOfRulesWithoutPods(t *testing.T) {
+	const origin = "https://app.test"
+	e := newEnv(t, startEnvoy(t), 240)
+	e.backends[backendID("empty")] = &layer7.Backend{}
+	refuses := e.serveBackend(backendID("auth"), func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) })
+
+	for _, backend := range []lb.BackendID{backendID("empty"), {}} {
+		for _, allowed := range []string{origin, "*"} {
+			rule := e.all("empty")
+			rule.Backend = backend
+			rule.CORS = &lb.CORS{AllowOrigins: []string{allowed}, IngressStyle: true}
+			open := *rule
+			rule.ExternalAuth = &lb.ExternalAuth{Backend: refuses}
+			e.apply(e.host("a.test", rule), e.host("open.test", &open))
+
+			for host, status := range map[string]string{"a.test": "401", "open.test": "503"} {
+				got := e.expect(status, "http://"+host+"/", "Origin", origin).Header.Get("Access-Control-Allow-Origin")
+				e.equal(fmt.Sprintf("the origin in status %s, with the backend %q", status, backend.Pool), got, allowed)
+			}
+		}
+	}
 }

@@ -325,3 +325,26 @@ func testSlowStart(e *env) {
 		})
 	}
 }
+
+// Open WebSockets count as requests in progress, so a Pod that refuses them always has the fewest.
+func TestEnvoyDoesNotPreferPodThatRefusesWebSockets(t *testing.T) {
+	e := newEnv(t, startEnvoy(t), 241)
+	pods := e.startPods(2)
+	pods[0].setFault(echo("pod"))
+	pods[1].setFault(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
+	rule := e.usePods("chat", lb.Backend{HTTP1Upgrades: true}, pods...)
+	rule.HTTP1Upgrades = true
+	e.apply(e.host("a.test", rule))
+
+	const total = 200
+	refused := 0
+	for range total {
+		if readHeaders(e.begin("a.test", "/chat", "Connection: Upgrade", "Upgrade: websocket")).status() != http.StatusSwitchingProtocols {
+			refused++
+		}
+	}
+	// Each of Envoy's workers takes turns on its own.
+	if refused > total/2+10 {
+		t.Errorf("%d of %d WebSockets went to the failing Pod, want half", refused, total)
+	}
+}

@@ -30,6 +30,13 @@ func (e *env) useServer(name string, server *httptest.Server, options lb.Backend
 	e.backends[backendID(name)] = &layer7.Backend{Backend: options, Endpoints: []netip.AddrPort{endpoint}, MaxRequests: 100}
 }
 
+func bufferedUpTo(limit int64) func(*lb.Rule) {
+	return func(r *lb.Rule) {
+		r.BufferBody = true
+		r.MaxBodyBytes = limit
+	}
+}
+
 func TestEnvoyGivesChunkedBodiesALength(t *testing.T) {
 	const limit = 100 << 10
 	e := newEnv(t, startEnvoy(t), 248)
@@ -41,10 +48,9 @@ func TestEnvoyGivesChunkedBodiesALength(t *testing.T) {
 		fmt.Fprint(w, r.ContentLength, " ", received)
 	})), lb.Backend{})
 
-	buffered := func(r *lb.Rule) { r.BufferBody = true }
 	e.apply(
-		e.host("a.test", e.all("web", buffered)),
-		e.host("limited.test", e.all("web", buffered, func(r *lb.Rule) { r.MaxBodyBytes = limit })),
+		e.host("a.test", e.all("web", bufferedUpTo(lb.MaxBufferedBodyBytes))),
+		e.host("limited.test", e.all("web", bufferedUpTo(limit))),
 		e.host("streamed.test", e.all("web")),
 	)
 
@@ -58,8 +64,6 @@ func TestEnvoyGivesChunkedBodiesALength(t *testing.T) {
 		for _, size := range []int{1, 300 << 10, lb.MaxBufferedBodyBytes} {
 			e.equal("buffered body", post("a.test", size).body, fmt.Sprint(size, " ", size))
 		}
-		const large = 4 * lb.MaxBufferedBodyBytes
-		e.equal("large body", post("a.test", large).body, fmt.Sprint("-1 ", large))
 		e.equal("streamed body", post("streamed.test", 10).body, "-1 10")
 
 		before := requests.Load()
@@ -101,5 +105,29 @@ func TestEnvoyConnectsToBackendsWithAnyModernKey(t *testing.T) {
 	e.apply(hosts...)
 	for name := range backends {
 		e.equal(name, e.get("http://"+name+".test/"), name)
+	}
+}
+
+func TestEnvoyTranslatesGRPCWeb(t *testing.T) {
+	e := newEnv(t, startEnvoy(t), 248)
+	pods := e.startPods(1)
+	pods[0].setFault(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		echo("grpc")(w, r)
+	})
+	e.usePods("grpc", lb.Backend{HTTP2: true}, pods...)
+	e.apply(e.host("a.test", e.all("grpc", func(r *lb.Rule) { r.GRPCWeb = true })))
+
+	const message = "\x00\x00\x00\x00\x02hi"
+	for _, http2 := range []bool{false, true} {
+		call := func(contentType string) result {
+			return send(e.client(http2), e.request(http.MethodPost, "https://a.test/stream", strings.NewReader(message), "Content-Type", contentType))
+		}
+
+		web := call("application/grpc-web+proto")
+		check(t, web.err)
+		e.equal("the backend's content type", web.Header.Get("Got-Content-Type"), "application/grpc")
+		e.equal("the answer to a browser", web.body, message+"\x80\x00\x00\x00\x0fgrpc-status:0\r\n")
+		e.equal("the answer to a native call", call("application/grpc").body, message)
 	}
 }

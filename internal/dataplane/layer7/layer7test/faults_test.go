@@ -75,8 +75,10 @@ func testInjection(e *env) {
 	}
 }
 
-// damagedCertificate is ignored by a Go server if it follows a valid certificate.
-const damagedCertificate = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+// damageChain adds a certificate that lb.ParseCertificate would have refused. A Go server does not notice it.
+func damageChain(c *layer7.Certificate) {
+	c.Parsed.Certificate = append(c.Parsed.Certificate, []byte{0, 0, 0})
+}
 
 // testBadRoute uses input that some data planes accept. Each Route must either work or be reported.
 func testBadRoute(e *env) {
@@ -92,7 +94,7 @@ func testBadRoute(e *env) {
 	weak, odd := e.host("weak.test", e.all("weak")), e.host("odd.test", e.all("odd"))
 	hosts := []*lb.Host{e.host("a.test", append(rules, e.rule(lb.PathExact, "/after", "good"))...), e.host("b.test", e.all("good")), weak, odd}
 	e.certificates[weak.Certificate] = e.certificate("weak", weakKey)
-	e.certificates[odd.Certificate].ChainPEM = append(e.certificates[odd.Certificate].ChainPEM, damagedCertificate...)
+	damageChain(e.certificates[odd.Certificate])
 
 	for range 2 {
 		// The Server must reject the certificate again if it does not recognize the pointer.

@@ -43,7 +43,8 @@ func testListeners(e *env) {
 	// A filter chain that Envoy has rejected must not delay later versions of its listener.
 	damaged := e.host(private.Hostname, e.all("private"))
 	damaged.Depth = lb.AnyLabels
-	damaged.Listener = &lb.RouteListener{ListenerID: private.ListenerID, ClientCABundle: damagedCertificate}
+	const damagedBundle = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+	damaged.Listener = &lb.RouteListener{ListenerID: private.ListenerID, ClientCABundle: damagedBundle}
 	hosts[2] = damaged
 	for _, name := range []string{"b.test", "c.test"} {
 		added := e.host(name, e.all("public"))
@@ -98,8 +99,7 @@ func testListenerCertificates(e *env) {
 
 	// Only Envoy notices the damage. The draining filter chain of the WebSocket still uses both certificates.
 	damage := func(name string) {
-		c := e.certificates[add(name, "damaged.test", nil)]
-		c.ChainPEM = append(c.ChainPEM, damagedCertificate...)
+		damageChain(e.certificates[add(name, "damaged.test", nil)])
 	}
 	damage("blogs")
 	if problems := e.try(e.config(host)); len(problems) == 0 {

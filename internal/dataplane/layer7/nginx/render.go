@@ -249,7 +249,7 @@ func (r *renderer) server(l *layer7.Listener, index int, h *lb.Host) {
 }
 
 func (r *renderer) certificate(c *layer7.Certificate) {
-	content := slices.Concat(c.ChainPEM, []byte("\n"), c.KeyPEM)
+	content := slices.Concat(lb.EncodeCertificate(c.Parsed))
 	name := hash(content) + ".pem"
 	r.keys[name] = content
 	r.line("ssl_certificate %s;\nssl_certificate_key %[1]s;", name)

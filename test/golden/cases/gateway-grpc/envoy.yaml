@@ -343,6 +343,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
+        name: grpc-web
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -455,210 +459,58 @@ filter_chains:
       - disabled: true
         name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: enlarge-buffer
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+          '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+          extension_config:
+            name: buffer-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+              default_filter_chain:
+                filters:
+                - name: mark-buffered
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                  request_rules:
-                                  - header: :method
-                                    on_header_present:
-                                      key: buffered
-                                      metadata_namespace: fairlead
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                  manager_config:
-                                    id: unused
-                                    thread_pool:
-                                      thread_count: 1
-                                  request:
-                                    behavior:
-                                      stream_when_possible: {}
-                                    memory_buffer_bytes_limit: "2621440"
-                                    storage_buffer_bytes_limit: "0"
-                                  response:
-                                    behavior:
-                                      bypass: {}
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: hold-body
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                    request_rules:
+                    - header: :method
+                      on_header_present:
+                        key: buffered
+                        metadata_namespace: fairlead
+                - name: buffer
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: hold-body
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                  encode_raw_headers: true
-                                  failure_mode_allow: true
-                                  grpc_service:
-                                    envoy_grpc:
-                                      cluster_name: none
-                                  transport_api_version: V3
-                                  with_request_body:
-                                    allow_partial_message: true
-                                    max_request_bytes: 2097153
-                                    pack_as_bytes: true
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: add-body-length
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
-                  typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: add-body-length
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                  mutations:
-                                    request_mutations:
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%REQUEST_DURATION%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%BYTES_RECEIVED%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: content-length
-                                          value: '%REQ(x-envoy-body-length)%'
-                                    - remove: x-envoy-body-length
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                    max_request_bytes: 2097152
+          xds_matcher:
+            matcher_list:
+              matchers:
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: upgrade
+                    value_match:
+                      exact: websocket
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: content-length
+                    value_match:
+                      safe_regex:
+                        google_re2: {}
+                        regex: .+
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -718,6 +570,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -879,6 +743,9 @@ virtual_hosts:
         substitution: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -897,6 +764,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -910,6 +781,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -924,6 +799,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -938,6 +817,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -954,6 +837,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -970,6 +857,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - direct_response:
       status: 503
     match:
@@ -990,6 +881,10 @@ virtual_hosts:
           weight: 1
         - name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1005,6 +900,10 @@ virtual_hosts:
           weight: 1
         - name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - direct_response:
       status: 403
     match:
@@ -1029,6 +928,10 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1043,6 +946,10 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1060,6 +967,10 @@ virtual_hosts:
           response_headers_to_remove:
           - server
           weight: 1
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1077,6 +988,10 @@ virtual_hosts:
           response_headers_to_remove:
           - server
           weight: 1
+    typed_per_filter_config:
+      grpc-web:
+        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
+        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -1124,6 +1039,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1193,6 +1120,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1248,6 +1187,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1288,6 +1239,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1354,6 +1317,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1369,10 +1344,9 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-lb_policy: LEAST_REQUEST
-least_request_lb_config: {}
 name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
 per_connection_buffer_limit_bytes: 65536
+round_robin_lb_config: {}
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -1395,6 +1369,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162

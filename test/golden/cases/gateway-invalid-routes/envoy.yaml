@@ -343,6 +343,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
+        name: grpc-web
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -455,210 +459,58 @@ filter_chains:
       - disabled: true
         name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: enlarge-buffer
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+          '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+          extension_config:
+            name: buffer-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+              default_filter_chain:
+                filters:
+                - name: mark-buffered
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                  request_rules:
-                                  - header: :method
-                                    on_header_present:
-                                      key: buffered
-                                      metadata_namespace: fairlead
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                  manager_config:
-                                    id: unused
-                                    thread_pool:
-                                      thread_count: 1
-                                  request:
-                                    behavior:
-                                      stream_when_possible: {}
-                                    memory_buffer_bytes_limit: "2621440"
-                                    storage_buffer_bytes_limit: "0"
-                                  response:
-                                    behavior:
-                                      bypass: {}
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: hold-body
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                    request_rules:
+                    - header: :method
+                      on_header_present:
+                        key: buffered
+                        metadata_namespace: fairlead
+                - name: buffer
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: hold-body
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                  encode_raw_headers: true
-                                  failure_mode_allow: true
-                                  grpc_service:
-                                    envoy_grpc:
-                                      cluster_name: none
-                                  transport_api_version: V3
-                                  with_request_body:
-                                    allow_partial_message: true
-                                    max_request_bytes: 2097153
-                                    pack_as_bytes: true
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: add-body-length
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
-                  typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: add-body-length
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                  mutations:
-                                    request_mutations:
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%REQUEST_DURATION%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%BYTES_RECEIVED%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: content-length
-                                          value: '%REQ(x-envoy-body-length)%'
-                                    - remove: x-envoy-body-length
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                    max_request_bytes: 2097152
+          xds_matcher:
+            matcher_list:
+              matchers:
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: upgrade
+                    value_match:
+                      exact: websocket
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: content-length
+                    value_match:
+                      safe_regex:
+                        google_re2: {}
+                        regex: .+
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -718,6 +570,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -1124,6 +988,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad

@@ -61,10 +61,10 @@ status:
     conditions:
     - Accepted=True (Accepted)
     - 'Programmed=False (Invalid) Secret shop/malformed is invalid (tls: failed to
-      find any PEM data in certificate input); put a PEM certificate in tls.crt and
+      find any PEM data in certificate input); put a valid PEM chain in tls.crt and
       its key in tls.key.'
     - 'ResolvedRefs=False (InvalidCertificateRef) Secret shop/malformed is invalid
-      (tls: failed to find any PEM data in certificate input); put a PEM certificate
+      (tls: failed to find any PEM data in certificate input); put a valid PEM chain
       in tls.crt and its key in tls.key.'
     - Conflicted=False (NoConflicts)
     name: malformed

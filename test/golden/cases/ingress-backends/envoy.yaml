@@ -40,6 +40,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -387,6 +399,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
+        name: grpc-web
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -499,210 +515,58 @@ filter_chains:
       - disabled: true
         name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: enlarge-buffer
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+          '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+          extension_config:
+            name: buffer-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+              default_filter_chain:
+                filters:
+                - name: mark-buffered
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                  request_rules:
-                                  - header: :method
-                                    on_header_present:
-                                      key: buffered
-                                      metadata_namespace: fairlead
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                  manager_config:
-                                    id: unused
-                                    thread_pool:
-                                      thread_count: 1
-                                  request:
-                                    behavior:
-                                      stream_when_possible: {}
-                                    memory_buffer_bytes_limit: "2621440"
-                                    storage_buffer_bytes_limit: "0"
-                                  response:
-                                    behavior:
-                                      bypass: {}
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: hold-body
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                    request_rules:
+                    - header: :method
+                      on_header_present:
+                        key: buffered
+                        metadata_namespace: fairlead
+                - name: buffer
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: hold-body
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                  encode_raw_headers: true
-                                  failure_mode_allow: true
-                                  grpc_service:
-                                    envoy_grpc:
-                                      cluster_name: none
-                                  transport_api_version: V3
-                                  with_request_body:
-                                    allow_partial_message: true
-                                    max_request_bytes: 2097153
-                                    pack_as_bytes: true
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: add-body-length
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
-                  typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: add-body-length
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                  mutations:
-                                    request_mutations:
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%REQUEST_DURATION%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%BYTES_RECEIVED%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: content-length
-                                          value: '%REQ(x-envoy-body-length)%'
-                                    - remove: x-envoy-body-length
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                    max_request_bytes: 2097152
+          xds_matcher:
+            matcher_list:
+              matchers:
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: upgrade
+                    value_match:
+                      exact: websocket
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: content-length
+                    value_match:
+                      safe_regex:
+                        google_re2: {}
+                        regex: .+
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -762,6 +626,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -1036,6 +912,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
+      name: grpc-web
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1148,210 +1028,58 @@ filters:
     - disabled: true
       name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-        default_filter_chain:
-          filters:
-          - name: enlarge-buffer
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: buffer-body
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: mark-buffered
                 typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: enlarge-buffer
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                request_rules:
-                                - header: :method
-                                  on_header_present:
-                                    key: buffered
-                                    metadata_namespace: fairlead
-                            - name: enlarge-buffer
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                manager_config:
-                                  id: unused
-                                  thread_pool:
-                                    thread_count: 1
-                                request:
-                                  behavior:
-                                    stream_when_possible: {}
-                                  memory_buffer_bytes_limit: "2621440"
-                                  storage_buffer_bytes_limit: "0"
-                                response:
-                                  behavior:
-                                    bypass: {}
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
-          - name: hold-body
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                  request_rules:
+                  - header: :method
+                    on_header_present:
+                      key: buffered
+                      metadata_namespace: fairlead
+              - name: buffer
                 typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: hold-body
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                encode_raw_headers: true
-                                failure_mode_allow: true
-                                grpc_service:
-                                  envoy_grpc:
-                                    cluster_name: none
-                                transport_api_version: V3
-                                with_request_body:
-                                  allow_partial_message: true
-                                  max_request_bytes: 2097153
-                                  pack_as_bytes: true
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
-          - name: add-body-length
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: add-body-length
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                mutations:
-                                  request_mutations:
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                      header:
-                                        key: x-envoy-body-length
-                                        value: '%REQUEST_DURATION%'
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS
-                                      header:
-                                        key: x-envoy-body-length
-                                        value: '%BYTES_RECEIVED%'
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                      header:
-                                        key: content-length
-                                        value: '%REQ(x-envoy-body-length)%'
-                                  - remove: x-envoy-body-length
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                  max_request_bytes: 2097152
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: content-length
+                  value_match:
+                    safe_regex:
+                      google_re2: {}
+                      regex: .+
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1716,10 +1444,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - pods.example.com
   name: host
@@ -1742,10 +1466,6 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       headers:
       - name: upgrade
@@ -1755,10 +1475,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - '*'
   name: host
@@ -1968,10 +1684,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30080-8b18c20cb9c9660fb54add2871f96cbb
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 - domains:
   - passthrough.example.com
   name: host
@@ -1987,9 +1699,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -2001,20 +1710,12 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       prefix: /
     name: prod/passthrough-jrbkdazrms
     route:
       cluster: http/prod/Route/passthrough-jrbkdazrms/web:80
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   typed_per_filter_config:
     dot-segments:
       '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
@@ -2036,10 +1737,6 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
   - match:
       headers:
       - name: upgrade
@@ -2049,10 +1746,6 @@ virtual_hosts:
     route:
       cluster: http/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
       timeout: 0s
-    typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2093,6 +1786,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2159,6 +1864,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2199,6 +1916,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2268,6 +1997,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2311,6 +2052,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2366,6 +2119,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2389,6 +2154,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2455,6 +2232,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2495,6 +2284,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2510,10 +2311,9 @@ connect_timeout: 5s
 eds_cluster_config:
   eds_config:
     ads: {}
-lb_policy: LEAST_REQUEST
-least_request_lb_config: {}
 name: upgrade/prod/shared/8080-e8d3db26a18151aeb0461f51342c706f
 per_connection_buffer_limit_bytes: 65536
+round_robin_lb_config: {}
 type: EDS
 typed_extension_protocol_options:
   envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
@@ -2536,6 +2336,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/passthrough-jrbkdazrms/web:80

@@ -27,6 +27,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -374,6 +386,10 @@ filter_chains:
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
       - disabled: true
+        name: grpc-web
+        typed_config:
+          '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+      - disabled: true
         name: denied-sources
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -486,210 +502,58 @@ filter_chains:
       - disabled: true
         name: buffer-body
         typed_config:
-          '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-          default_filter_chain:
-            filters:
-            - name: enlarge-buffer
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+          '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+          extension_config:
+            name: buffer-body
+            typed_config:
+              '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+              default_filter_chain:
+                filters:
+                - name: mark-buffered
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                  request_rules:
-                                  - header: :method
-                                    on_header_present:
-                                      key: buffered
-                                      metadata_namespace: fairlead
-                              - name: enlarge-buffer
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                  manager_config:
-                                    id: unused
-                                    thread_pool:
-                                      thread_count: 1
-                                  request:
-                                    behavior:
-                                      stream_when_possible: {}
-                                    memory_buffer_bytes_limit: "2621440"
-                                    storage_buffer_bytes_limit: "0"
-                                  response:
-                                    behavior:
-                                      bypass: {}
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: hold-body
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                    request_rules:
+                    - header: :method
+                      on_header_present:
+                        key: buffered
+                        metadata_namespace: fairlead
+                - name: buffer
                   typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: hold-body
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                  encode_raw_headers: true
-                                  failure_mode_allow: true
-                                  grpc_service:
-                                    envoy_grpc:
-                                      cluster_name: none
-                                  transport_api_version: V3
-                                  with_request_body:
-                                    allow_partial_message: true
-                                    max_request_bytes: 2097153
-                                    pack_as_bytes: true
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
-            - name: add-body-length
-              typed_config:
-                '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-                extension_config:
-                  name: composite
-                  typed_config:
-                    '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-                xds_matcher:
-                  matcher_list:
-                    matchers:
-                    - on_match:
-                        action:
-                          name: buffer
-                          typed_config:
-                            '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                            filter_chain:
-                              typed_config:
-                              - name: add-body-length
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                  mutations:
-                                    request_mutations:
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%REQUEST_DURATION%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS
-                                        header:
-                                          key: x-envoy-body-length
-                                          value: '%BYTES_RECEIVED%'
-                                    - append:
-                                        append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                        header:
-                                          key: content-length
-                                          value: '%REQ(x-envoy-body-length)%'
-                                    - remove: x-envoy-body-length
-                      predicate:
-                        and_matcher:
-                          predicate:
-                          - single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: :method
-                              value_match:
-                                prefix: P
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: content-length
-                                value_match:
-                                  safe_regex:
-                                    google_re2: {}
-                                    regex: .+
-                          - not_matcher:
-                              single_predicate:
-                                input:
-                                  name: input
-                                  typed_config:
-                                    '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                    header_name: upgrade
-                                value_match:
-                                  exact: websocket
+                    '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                    max_request_bytes: 2097152
+          xds_matcher:
+            matcher_list:
+              matchers:
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: upgrade
+                    value_match:
+                      exact: websocket
+              - on_match:
+                  action:
+                    name: skip
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+                predicate:
+                  single_predicate:
+                    input:
+                      name: input
+                      typed_config:
+                        '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                        header_name: content-length
+                    value_match:
+                      safe_regex:
+                        google_re2: {}
+                        regex: .+
       - name: router
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -749,6 +613,18 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
+- int_value: "30"
+  level: "6"
+  name: "4"
+- int_value: "10"
+  level: "6"
+  name: "5"
+- int_value: "3"
+  level: "6"
+  name: "6"
+- int_value: "1"
+  level: "1"
+  name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -1023,6 +899,10 @@ filters:
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.cors.v3.Cors
     - disabled: true
+      name: grpc-web
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb
+    - disabled: true
       name: denied-sources
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC
@@ -1135,210 +1015,58 @@ filters:
     - disabled: true
       name: buffer-body
       typed_config:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
-        default_filter_chain:
-          filters:
-          - name: enlarge-buffer
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
+        '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
+        extension_config:
+          name: buffer-body
+          typed_config:
+            '@type': type.googleapis.com/envoy.extensions.filters.http.filter_chain.v3.FilterChainConfig
+            default_filter_chain:
+              filters:
+              - name: mark-buffered
                 typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: enlarge-buffer
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
-                                request_rules:
-                                - header: :method
-                                  on_header_present:
-                                    key: buffered
-                                    metadata_namespace: fairlead
-                            - name: enlarge-buffer
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.file_system_buffer.v3.FileSystemBufferFilterConfig
-                                manager_config:
-                                  id: unused
-                                  thread_pool:
-                                    thread_count: 1
-                                request:
-                                  behavior:
-                                    stream_when_possible: {}
-                                  memory_buffer_bytes_limit: "2621440"
-                                  storage_buffer_bytes_limit: "0"
-                                response:
-                                  behavior:
-                                    bypass: {}
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
-          - name: hold-body
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.header_to_metadata.v3.Config
+                  request_rules:
+                  - header: :method
+                    on_header_present:
+                      key: buffered
+                      metadata_namespace: fairlead
+              - name: buffer
                 typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: hold-body
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
-                                encode_raw_headers: true
-                                failure_mode_allow: true
-                                grpc_service:
-                                  envoy_grpc:
-                                    cluster_name: none
-                                transport_api_version: V3
-                                with_request_body:
-                                  allow_partial_message: true
-                                  max_request_bytes: 2097153
-                                  pack_as_bytes: true
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
-          - name: add-body-length
-            typed_config:
-              '@type': type.googleapis.com/envoy.extensions.common.matching.v3.ExtensionWithMatcher
-              extension_config:
-                name: composite
-                typed_config:
-                  '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.Composite
-              xds_matcher:
-                matcher_list:
-                  matchers:
-                  - on_match:
-                      action:
-                        name: buffer
-                        typed_config:
-                          '@type': type.googleapis.com/envoy.extensions.filters.http.composite.v3.ExecuteFilterAction
-                          filter_chain:
-                            typed_config:
-                            - name: add-body-length
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
-                                mutations:
-                                  request_mutations:
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                      header:
-                                        key: x-envoy-body-length
-                                        value: '%REQUEST_DURATION%'
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS
-                                      header:
-                                        key: x-envoy-body-length
-                                        value: '%BYTES_RECEIVED%'
-                                  - append:
-                                      append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                                      header:
-                                        key: content-length
-                                        value: '%REQ(x-envoy-body-length)%'
-                                  - remove: x-envoy-body-length
-                    predicate:
-                      and_matcher:
-                        predicate:
-                        - single_predicate:
-                            input:
-                              name: input
-                              typed_config:
-                                '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                header_name: :method
-                            value_match:
-                              prefix: P
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: content-length
-                              value_match:
-                                safe_regex:
-                                  google_re2: {}
-                                  regex: .+
-                        - not_matcher:
-                            single_predicate:
-                              input:
-                                name: input
-                                typed_config:
-                                  '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
-                                  header_name: upgrade
-                              value_match:
-                                exact: websocket
+                  '@type': type.googleapis.com/envoy.extensions.filters.http.buffer.v3.Buffer
+                  max_request_bytes: 2097152
+        xds_matcher:
+          matcher_list:
+            matchers:
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: upgrade
+                  value_match:
+                    exact: websocket
+            - on_match:
+                action:
+                  name: skip
+                  typed_config:
+                    '@type': type.googleapis.com/envoy.extensions.filters.common.matcher.action.v3.SkipFilter
+              predicate:
+                single_predicate:
+                  input:
+                    name: input
+                    typed_config:
+                      '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
+                      header_name: content-length
+                  value_match:
+                    safe_regex:
+                      google_re2: {}
+                      regex: .+
     - name: router
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
@@ -1517,9 +1245,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1540,9 +1265,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1562,9 +1284,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1605,9 +1324,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1631,9 +1347,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1653,9 +1366,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1679,9 +1389,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1705,9 +1412,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1732,9 +1436,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1759,9 +1460,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1784,9 +1482,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1806,9 +1501,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -1969,9 +1661,6 @@ virtual_hosts:
       prefix_rewrite: /
       response_code: TEMPORARY_REDIRECT
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       merge-slashes:
         '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
         check_settings:
@@ -1992,9 +1681,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2014,9 +1700,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2057,9 +1740,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2083,9 +1763,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2105,9 +1782,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2131,9 +1805,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2157,9 +1828,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2184,9 +1852,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2211,9 +1876,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2236,9 +1898,6 @@ virtual_hosts:
       cluster: http/prod/shared/30081-4fe5bc3b3fab99eedb5278312c7dc6e8
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2258,9 +1917,6 @@ virtual_hosts:
       cluster: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
       timeout: 0s
     typed_per_filter_config:
-      buffer-body:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
       rule-sources:
         '@type': type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBACPerRoute
         rbac:
@@ -2317,6 +1973,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2357,6 +2025,18 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
+  - int_value: "30"
+    level: "6"
+    name: "4"
+  - int_value: "10"
+    level: "6"
+    name: "5"
+  - int_value: "3"
+    level: "6"
+    name: "6"
+  - int_value: "1"
+    level: "1"
+    name: "9"
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad

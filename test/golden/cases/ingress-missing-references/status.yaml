@@ -21,7 +21,7 @@ events:
   because Secret missing does not exist; create it, or wait until it is issued
 - 'Warning (InvalidCertificate) HTTPS uses a default certificate, if there is one,
   because Secret broken is invalid (tls: failed to find any PEM data in key input);
-  put a PEM certificate in tls.crt and its key in tls.key'
+  put a valid PEM chain in tls.crt and its key in tls.key'
 - Warning (InvalidCertificate) HTTPS for missing.example.com, broken.example.com does
   not use the default certificate because the name is not delegated to this cluster;
   set spec.tls[].secretName to a valid TLS Secret, or ask the hub administrator to
