@@ -154,5 +154,8 @@ func mask(name, value string) string {
 	case strings.HasPrefix(name, "access-control-"):
 		return listSeparator.ReplaceAllString(value, ",")
 	}
-	return clientAddress.ReplaceAllString(value, "CLIENT")
+	return clientAddress.ReplaceAllString(value, clientPlaceholder)
 }
+
+// clientPlaceholder stands for the address of the client in recorded headers.
+const clientPlaceholder = "CLIENT"

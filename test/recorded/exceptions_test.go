@@ -3,6 +3,7 @@
 package recorded
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"net/url"
@@ -24,40 +25,73 @@ var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
 			return false
 		}
 		if m.Method == http.MethodOptions && m.want.Status == http.StatusNoContent {
-			isPreflight := m.Headers["Access-Control-Request-Method"] != ""
-			return m.field == fieldOutcome && (m.got.Status == http.StatusOK || !isPreflight)
+			if m.Headers["Access-Control-Request-Method"] != "" {
+				return m.field == fieldOutcome && m.got.outcome() == "200"
+			}
+			// Another request must get the answer of any other method, which only an open path makes certain.
+			return m.field == fieldOutcome && (m.got.application() == "") == m.isRestricted()
 		}
 		onlyForPreflights := m.is(partyClient, "access-control-allow-methods", "access-control-allow-headers", "access-control-max-age")
 		return (onlyForPreflights && m.gotValue == "") || (m.is(partyClient, "vary") && m.wantValue == "")
 	},
 	ingressnginx.DifferenceAuthenticatorHeaders: func(m mismatch) bool {
 		hasPort := m.field == "host" && strings.HasPrefix(m.gotValue, m.wantValue+":")
-		return m.party == roleAuth && (hasPort || m.field == "x-sent-from" || m.isProxyHeader())
+		lacksSender := m.field == "x-sent-from" && m.gotValue == ""
+		return m.party == roleAuth && (hasPort || lacksSender || m.isProxyHeader())
 	},
 	ingressnginx.DifferenceAnswerHeaders: func(m mismatch) bool {
-		isOwnAnswer := m.got.Service == "" || m.got.Service == roleErrors
-		needsChallenge := m.field == "www-authenticate" && m.got.Status == http.StatusUnauthorized && m.got.Service == ""
-		losesOrigin := m.field == "access-control-allow-origin" && m.gotValue == ""
-		return m.party == partyClient && isOwnAnswer && m.isHeader() && m.field != "location" && !needsChallenge && !losesOrigin
+		if m.party != partyClient || m.got.application() != "" && m.got.Service != roleErrors {
+			return false
+		}
+		isAdded, isLost := m.wantValue == "", m.gotValue == ""
+		switch {
+		case m.field == "strict-transport-security":
+			return isAdded || isLost && m.got.Status == http.StatusRequestEntityTooLarge
+		case m.field == "www-authenticate":
+			return isLost && m.got.outcome() != "401"
+		case m.field == "vary":
+			return isAdded
+		case strings.HasPrefix(m.field, "access-control-"):
+			return isAdded && m.got.Status == http.StatusRequestEntityTooLarge && m.allowsOrigin()
+		case m.field == "set-cookie":
+			return isAdded && m.gotValue == m.got.authenticatorCookie()
+		}
+		return (isAdded || isLost) && (m.has("configuration-snippet", m.field) || m.has("server-snippet", m.field))
 	},
 	ingressnginx.DifferenceOriginalForwardedHost: func(m mismatch) bool {
 		return m.field == "x-original-forwarded-host" && m.gotValue == ""
 	},
 	ingressnginx.DifferenceLocationSpelling: func(m mismatch) bool {
-		return m.is(partyClient, "location") && m.destination(m.wantValue) == m.destination(m.gotValue)
+		want, got := m.destination(m.wantValue), m.destination(m.gotValue)
+		if !m.is(partyClient, "location") || got == m.destination(m.URI) {
+			return false
+		}
+		keepsSlash := strings.HasSuffix(m.path(), "/") && strings.Replace(got, m.path(), strings.TrimSuffix(m.path(), "/"), 1) == want
+		return got == want || keepsSlash
 	},
 	ingressnginx.DifferenceUnmatchedPaths: func(m mismatch) bool {
 		return m.got.outcome() == "404" && m.want.application() == "" && m.want.Status != http.StatusOK && !m.matchesAnyPath()
 	},
 	ingressnginx.DifferenceErrorPageRequest: func(m mismatch) bool {
-		isOther := m.field == fieldMethod || m.field == fieldBody || m.field == "authorization" || m.field == "x-request-id"
-		return m.party == roleErrors && (isOther || m.isProxyHeader())
+		if m.is(partyClient, "set-cookie") {
+			return m.got.Service == roleErrors && m.gotValue == "" && m.has("affinity", "cookie")
+		}
+		isGet := m.field == fieldMethod && m.gotValue == http.MethodGet
+		lacksPassword := m.field == "authorization" && m.gotValue == ""
+		hasOneID := m.field == "x-request-id" && m.wantValue == m.gotValue+"\n"+m.gotValue
+		return m.party == roleErrors && (isGet || m.field == fieldBody || lacksPassword || hasOneID || m.isProxyHeader())
 	},
 	ingressnginx.DifferenceRefusalOrder: func(m mismatch) bool {
-		isEarly := m.want.Status == http.StatusPermanentRedirect || m.want.Status == http.StatusRequestEntityTooLarge
-		isRefused := m.got.Status == m.want.Status || m.got.Status == http.StatusForbidden || m.got.Status == http.StatusUnauthorized ||
-			m.got.Status == http.StatusPermanentRedirect || (m.got.Status == http.StatusFound && m.has("auth-signin", ""))
-		return m.is(partyClient, fieldOutcome, fieldServices) && isEarly && isRefused && m.got.application() == ""
+		var isAllowed bool
+		switch m.want.Status {
+		case http.StatusPermanentRedirect: // Nobody may be asked to log in without HTTPS.
+			isAllowed = m.got.Status == http.StatusForbidden
+		case http.StatusRequestEntityTooLarge:
+			isAllowed = m.got.Status == http.StatusForbidden || m.got.Status == http.StatusUnauthorized ||
+				m.got.Status == http.StatusPermanentRedirect || m.got.Status == http.StatusFound && m.has("auth-signin", "")
+		}
+		asksFirst := m.field == fieldServices && m.want.Status == http.StatusRequestEntityTooLarge && m.gotValue == roleAuth
+		return m.party == partyClient && m.got.application() == "" && (m.field == fieldOutcome && isAllowed || asksFirst)
 	},
 	ingressnginx.DifferenceServerAddHeader: func(m mismatch) bool {
 		return m.party == partyClient && m.wantValue == "" && m.has("server-snippet", "add_header "+m.field)
@@ -87,8 +121,11 @@ var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
 
 	// The check must name the remaining rows.
 	ingressnginx.DifferenceSpellings: func(m mismatch) bool {
-		isUnusual := strings.ToLower(m.path()) != m.path() || strings.HasSuffix(m.path(), "/") || strings.ContainsAny(m.path(), "%;")
-		return m.got.Status == http.StatusForbidden && m.got.application() == "" && isUnusual
+		isUnusual := strings.ToLower(m.path()) != m.path() || strings.ContainsAny(m.path(), "%;") || m.addsSlashToExactPath()
+		return m.field == fieldOutcome && m.got.Status == http.StatusForbidden && m.got.application() == "" && isUnusual
+	},
+	ingressnginx.DifferenceLostLength: func(m mismatch) bool {
+		return m.is(partyBackend, fieldBody) && m.Chunked && m.gotValue == "chunked "+strconv.Itoa(m.Body)
 	},
 	ingressnginx.DifferenceSlashRedirect: func(m mismatch) bool {
 		return m.got.Status == http.StatusTemporaryRedirect && strings.Contains(m.path(), "//")
@@ -142,13 +179,26 @@ func (m mismatch) is(party string, fields ...string) bool {
 	return m.party == party && slices.Contains(fields, m.field)
 }
 
-func (m mismatch) isHeader() bool { return !strings.HasPrefix(m.field, ":") }
-
-var proxyHeader = regexp.MustCompile(`^x-(forwarded-(host|port|proto|scheme)|original-forwarded-for|real-ip|scheme)$`)
-
-// isProxyHeader reports whether Fairlead has set one of the headers that describe the client's request.
+// isProxyHeader reports whether Fairlead has set one of the headers that describe the client's request, to its true value.
 func (m mismatch) isProxyHeader() bool {
-	return m.gotValue != "" && (proxyHeader.MatchString(m.field) || (m.field == "x-original-uri" && m.wantValue == ""))
+	want, isKnown := map[string]string{
+		"x-forwarded-host":         m.Host,
+		"x-forwarded-port":         map[string]string{"http": "80", "https": "443"}[m.Scheme],
+		"x-forwarded-proto":        m.Scheme,
+		"x-forwarded-scheme":       m.Scheme,
+		"x-scheme":                 m.Scheme,
+		"x-real-ip":                clientPlaceholder,
+		"x-original-forwarded-for": m.Headers["X-Forwarded-For"],
+		"x-original-uri":           m.URI,
+	}[m.field]
+
+	switch {
+	case m.party == roleErrors && m.field == "x-original-forwarded-for": // The first pass has replaced the client's claim.
+		want = clientPlaceholder
+	case m.field == "x-original-uri" && m.gotValue != want:
+		want = strings.Replace(want, m.path(), path.Clean(m.path()), 1)
+	}
+	return isKnown && m.gotValue != "" && m.gotValue == want
 }
 
 // hasNormalizedPath reports whether a backend got the path without dot segments, repeated slashes and needless escapes.
@@ -165,7 +215,7 @@ func (x exchange) path() string {
 	return requested
 }
 
-// destination returns the URL for a Location header, without a standard port and a final slash.
+// destination returns the URL for a Location header, without a standard port and repeated slashes.
 func (x exchange) destination(location string) string {
 	if strings.HasPrefix(location, "/") {
 		location = x.Scheme + "://" + x.Host + location
@@ -176,8 +226,45 @@ func (x exchange) destination(location string) string {
 	}
 
 	target.Host = strings.TrimSuffix(strings.TrimSuffix(target.Host, ":80"), ":443")
-	target.Path = path.Clean("/" + target.Path)
-	return strings.Replace(target.String(), "/?", "?", 1)
+	target.Path = strings.ReplaceAll(cmp.Or(target.Path, "/"), "//", "/")
+	return target.String()
+}
+
+// isRestricted reports whether an Ingress of the case can refuse or redirect the request.
+func (x exchange) isRestricted() bool {
+	return x.has("auth-url", "") || x.has("auth-type", "") || x.has("allowlist-source-range", "") || x.has("whitelist-source-range", "")
+}
+
+// allowsOrigin reports whether a CORS header is one that the Ingress asks for.
+func (m mismatch) allowsOrigin() bool {
+	if m.field != "access-control-allow-origin" {
+		return m.has("enable-cors", "true")
+	}
+	return m.has("enable-cors", "true") && (m.has("cors-allow-origin", m.gotValue) || !m.has("cors-allow-origin", ""))
+}
+
+// authenticatorCookie returns the cookie that the authenticator sets when it is asked to, or "".
+func (a answer) authenticatorCookie() string {
+	for _, seen := range a.Seen {
+		if seen.Service == roleAuth && seen.Headers["x-test-auth"] == "refresh" {
+			return "token=new; path=/"
+		}
+	}
+	return ""
+}
+
+// addsSlashToExactPath reports whether the request is for an Exact path with a further slash.
+func (x exchange) addsSlashToExactPath() bool {
+	for _, ing := range x.ingresses {
+		for _, rule := range ing.Spec.Rules {
+			for _, p := range rule.HTTP.Paths {
+				if *p.PathType == networkingv1.PathTypeExact && p.Path+"/" == x.path() {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // has reports whether the value of an annotation contains text in any Ingress of the case, apart from letter case.

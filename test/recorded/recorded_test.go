@@ -52,14 +52,13 @@ func TestRecordedAnswers(t *testing.T) {
 	var ready, requests, equal int
 	explained := map[ingressnginx.DifferenceID]int{}
 	for i, c := range cases {
-		state, named := summarize(reports[i])
-		switch state {
+		switch worstState(reports[i]) {
 		case migrate.Ready:
 			ready++
 		case migrate.Blocked:
 			t.Errorf("%s is blocked: %+v", c.ID, reports[i].Hosts)
 		default:
-			t.Logf("%s has changes: %v", c.ID, sets.List(named))
+			t.Logf("%s has changes: %v", c.ID, sets.List(namedFor(reports[i], "")))
 		}
 
 		for number, r := range c.Requests {
@@ -70,7 +69,7 @@ func TestRecordedAnswers(t *testing.T) {
 				// Both proxies forward the start of a body that turns out to be too large. The recording omits that.
 				x.got.Seen = slices.DeleteFunc(x.got.Seen, func(seen seenRequest) bool { return seen.isPartial })
 			}
-			if checkAnswer(t, name, x, named, explained) {
+			if checkAnswer(t, name, x, namedFor(reports[i], r.Host), explained) {
 				equal++
 			}
 		}
@@ -83,19 +82,33 @@ func TestRecordedAnswers(t *testing.T) {
 	}
 }
 
-// summarize returns the worst state of the hosts in report, and the differences that it names.
-func summarize(report migrate.Report) (migrate.State, sets.Set[ingressnginx.DifferenceID]) {
+func worstState(report migrate.Report) migrate.State {
 	state := migrate.Ready
-	named := sets.New[ingressnginx.DifferenceID]()
 	for _, host := range report.Hosts {
 		if state != migrate.Blocked && host.State != migrate.Ready {
 			state = host.State
 		}
+	}
+	return state
+}
+
+// namedFor returns the differences that report names for the host that serves a Host header. For "", it returns all.
+func namedFor(report migrate.Report, header string) sets.Set[ingressnginx.DifferenceID] {
+	name, _, _ := strings.Cut(strings.ToLower(header), ":")
+	_, parent, _ := strings.Cut(name, ".")
+	if !slices.ContainsFunc(report.Hosts, func(host migrate.Result) bool { return host.Name == name }) {
+		name = "*." + parent
+	}
+
+	named := sets.New[ingressnginx.DifferenceID]()
+	for _, host := range report.Hosts {
 		for _, finding := range host.Findings {
-			named.Insert(finding.Difference)
+			if header == "" || host.Name == name {
+				named.Insert(finding.Difference)
+			}
 		}
 	}
-	return state, named
+	return named
 }
 
 // checkAnswer fails the test for each mismatch that is neither harmless nor named. It counts the others in explained,
