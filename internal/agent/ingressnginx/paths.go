@@ -31,12 +31,8 @@ import (
 type pathForm int
 
 const (
-	// formPlain follows the pathType, on a host without expressions.
-	formPlain pathForm = iota
-
-	// formLiteral follows the pathType too, but takes its place among the expressions of its host.
-	formLiteral
-
+	// formLiteral follows the pathType.
+	formLiteral pathForm = iota
 	formExpression
 )
 
