@@ -36,7 +36,7 @@ const (
 // server may see one of Envoy's own headers.
 func TestBodiesAreExact(t *testing.T) {
 	d := startEnvoy(t)
-	seeds.Run(t, 2, func(t *testing.T, seed uint64) {
+	seeds.Run(t, 3, func(t *testing.T, seed uint64) {
 		const hosts, exchanges, clients = 30, 400, 4
 		b := newBodyTest(newEnv(t, d, 243), seed, hosts)
 
@@ -184,7 +184,7 @@ func (m message) String() string {
 func (b *bodyTest) randomMessage(sizes ...int) message {
 	size := pick(b.random, sizes...)
 	start := b.random.IntN(len(b.data) - size)
-	m := message{body: b.data[start : start+size], hasLength: b.oneIn(3), hasTrailer: b.oneIn(3)}
+	m := message{body: b.data[start : start+size], hasLength: b.oneIn(3), hasTrailer: b.oneIn(2)}
 	for range b.random.IntN(4) {
 		m.pieces = append(m.pieces, pick(b.random, 1, 100, 16<<10, 1<<20))
 	}
