@@ -1,5 +1,5 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
-announce: {"commit":"85a854f0071f0af3aa673a421ff8814e6ebf7769","result":"failed","date":"2027-01-04T16:07:08Z","seconds":595,"lastFailure":"2027-01-04T16:07:08Z"}
+announce: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"failed","date":"2027-01-04T21:17:16Z","seconds":565,"lastFailure":"2027-01-04T21:17:16Z"}
 aws: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:47Z","seconds":115}
 bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:01:46Z","seconds":336}
 bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:25Z","seconds":29}
@@ -12,6 +12,7 @@ conformance-newest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
 dns: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:51Z","seconds":47}
 envoy-upgrade: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:55:13Z","seconds":363}
+faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:43:46Z","seconds":1095}
 gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
@@ -22,10 +23,11 @@ integration: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"pass
 ipv6: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:28:54Z","seconds":75}
 kine: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:04Z","seconds":54}
 neighbors: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:28Z","seconds":292}
-next-version: {"commit":"fafc5fcc8c4af6f3b2c74102cb61c1800bc35a91","result":"passed","date":"2027-01-04T14:12:05Z","seconds":160}
+next-version: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:47:46Z","seconds":167}
 oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:59Z","seconds":281}
 power-cut: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:23:04Z","seconds":162}
 providers: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:38Z","seconds":104}
+race-sample: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:44:57Z","seconds":70}
 random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
 rollback: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:07:18Z","seconds":380}
 schema: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:29:10Z","seconds":82}
@@ -34,4 +36,4 @@ slow-api: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed"
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
 upgrade: {"commit":"1cb38f59ff7ef19b9c33414e12e5e4622494c9e0","result":"passed","date":"2027-01-04T14:26:37Z","seconds":358,"lastFailure":"2027-01-04T13:01:19Z"}
-vsphere: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"failed","date":"2027-01-04T19:28:52Z","seconds":207,"lastFailure":"2027-01-04T19:28:52Z"}
+vsphere: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"failed","date":"2027-01-04T21:25:30Z","seconds":165,"lastFailure":"2027-01-04T21:25:30Z"}
