@@ -4,6 +4,7 @@ aws: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","dat
 bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:01:46Z","seconds":336}
 bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:25Z","seconds":29}
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
+capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
 cloud-hub: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:56:09Z","seconds":457}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
 conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:20:22Z","seconds":265}
@@ -35,5 +36,5 @@ services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed"
 slow-api: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:37:08Z","seconds":703}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"1cb38f59ff7ef19b9c33414e12e5e4622494c9e0","result":"passed","date":"2027-01-04T14:26:37Z","seconds":358,"lastFailure":"2027-01-04T13:01:19Z"}
+upgrade: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:16:18Z","seconds":372,"lastFailure":"2027-01-04T13:01:19Z"}
 vsphere: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"failed","date":"2027-01-04T21:25:30Z","seconds":165,"lastFailure":"2027-01-04T21:25:30Z"}
