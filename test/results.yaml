@@ -11,6 +11,8 @@ conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"pass
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
 conformance-newest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:25:52Z","seconds":168}
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
+demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:23:21Z","seconds":171}
+differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:51Z","seconds":47}
 envoy-upgrade: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:55:13Z","seconds":363}
 faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:43:46Z","seconds":1095}
@@ -34,6 +36,7 @@ rollback: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed"
 schema: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:29:10Z","seconds":82}
 services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:48:32Z","seconds":683}
 slow-api: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:37:08Z","seconds":703}
+soak: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:20:28Z","seconds":248}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
 upgrade: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:16:18Z","seconds":372,"lastFailure":"2027-01-04T13:01:19Z"}
