@@ -22,7 +22,7 @@ const (
 	// tlsHostBytes is a host's entries in a TLS listener and its draining versions.
 	tlsHostBytes = 11 << 10
 	// PassthroughChainBytes is a filter chain that forwards connections, including tlsHostBytes.
-	PassthroughChainBytes = 20 << 10
+	PassthroughChainBytes = 24 << 10
 	// slashRouteBytes is the route for repeated slashes, which a host needs if its rules depend on the path.
 	slashRouteBytes = 3 << 10
 	// variableBytes applies to each variable of a template.

@@ -156,6 +156,7 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 
 		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
 		UpstreamBindConfig:            &corev3.BindConfig{SocketOptions: socketOptions()},
+		UpstreamConnectionOptions:     &clusterv3.UpstreamConnectionOptions{TcpKeepalive: keepalive()},
 	}
 	if use.kind == forPassthrough {
 		if b.Verify != nil {

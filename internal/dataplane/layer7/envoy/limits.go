@@ -104,21 +104,23 @@ func needsShortPath(step lb.Step) bool {
 
 // socketOptions returns the options of all TCP sockets. Accepted sockets inherit them from their listener.
 //
-// Keepalives end the quiet streams of peers that have vanished. Envoy answers the HTTP/2 pings of both sides itself,
-// so they cannot notice that. Its own pings are no option, because gRPC servers limit them.
-//
 // Do not change the options of listeners between releases. A running Envoy would replace its listening sockets
 // during the upgrade, and the kernel would reset the connections that it has not accepted yet.
 func socketOptions() []*corev3.SocketOption {
-	option := func(level, name, value int64) *corev3.SocketOption {
-		return &corev3.SocketOption{Level: level, Name: name, Value: &corev3.SocketOption_IntValue{IntValue: value}}
-	}
-	return []*corev3.SocketOption{
-		option(unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes),
-		option(unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, int64(deadpeer.KeepaliveIdle.Seconds())),
-		option(unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, int64(deadpeer.KeepaliveInterval.Seconds())),
-		option(unix.IPPROTO_TCP, unix.TCP_KEEPCNT, deadpeer.KeepaliveProbes),
-		option(unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
+	return []*corev3.SocketOption{{
+		Level: unix.IPPROTO_TCP,
+		Name:  unix.TCP_NOTSENT_LOWAT,
+		Value: &corev3.SocketOption_IntValue{IntValue: maxUnsentBytes},
+	}}
+}
+
+// keepalive ends the quiet streams of peers that have vanished. Envoy answers the HTTP/2 pings of both sides itself,
+// so they cannot notice that. Its own pings are no option, because gRPC servers limit them.
+func keepalive() *corev3.TcpKeepalive {
+	return &corev3.TcpKeepalive{
+		KeepaliveTime:     wrapperspb.UInt32(uint32(deadpeer.KeepaliveIdle.Seconds())),
+		KeepaliveInterval: wrapperspb.UInt32(uint32(deadpeer.KeepaliveInterval.Seconds())),
+		KeepaliveProbes:   wrapperspb.UInt32(deadpeer.KeepaliveProbes),
 	}
 }
 

@@ -114,6 +114,7 @@ func (l *listener) assemblePlain() {
 		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
 		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
 		SocketOptions:                 socketOptions(),
+		TcpKeepalive:                  keepalive(),
 	}))
 }
 
@@ -197,6 +198,7 @@ func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
 		ListenerFiltersTimeout:        durationpb.New(layer7.HandshakeTimeout),
 		PerConnectionBufferLimitBytes: wrapperspb.UInt32(layer7.BufferBytes),
 		SocketOptions:                 socketOptions(),
+		TcpKeepalive:                  keepalive(),
 	})
 	l.resource = newResource(listenerType, name, encoded)
 }

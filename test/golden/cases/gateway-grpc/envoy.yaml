@@ -570,18 +570,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -1039,18 +1031,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1120,18 +1105,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1187,18 +1165,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1239,18 +1210,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1317,18 +1281,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1369,18 +1326,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162

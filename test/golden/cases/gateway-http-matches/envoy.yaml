@@ -570,18 +570,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true
@@ -924,18 +916,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -979,18 +964,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1046,18 +1024,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1098,18 +1069,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1150,18 +1114,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1202,18 +1159,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30080-6d57daeaace2c325ca2c612273cabb94

@@ -52,18 +52,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -983,18 +975,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1035,18 +1020,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1070,18 +1048,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/db-yam423kuax/shop/db:5432

@@ -40,18 +40,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -626,18 +618,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -1786,18 +1770,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1864,18 +1841,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1916,18 +1886,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -1997,18 +1960,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2052,18 +2008,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2119,18 +2068,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2154,18 +2096,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2232,18 +2167,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2284,18 +2212,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2336,18 +2257,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/Route/passthrough-jrbkdazrms/web:80

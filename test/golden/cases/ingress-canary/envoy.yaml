@@ -27,18 +27,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.Listener
 address:
@@ -613,18 +605,10 @@ socket_options:
 - int_value: "32768"
   level: "6"
   name: "25"
-- int_value: "30"
-  level: "6"
-  name: "4"
-- int_value: "10"
-  level: "6"
-  name: "5"
-- int_value: "3"
-  level: "6"
-  name: "6"
-- int_value: "1"
-  level: "1"
-  name: "9"
+tcp_keepalive:
+  keepalive_interval: 10
+  keepalive_probes: 3
+  keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
@@ -1973,18 +1957,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.cluster.v3.Cluster
 alt_stat_name: prod
@@ -2025,18 +2002,11 @@ upstream_bind_config:
   - int_value: "32768"
     level: "6"
     name: "25"
-  - int_value: "30"
-    level: "6"
-    name: "4"
-  - int_value: "10"
-    level: "6"
-    name: "5"
-  - int_value: "3"
-    level: "6"
-    name: "6"
-  - int_value: "1"
-    level: "1"
-    name: "9"
+upstream_connection_options:
+  tcp_keepalive:
+    keepalive_interval: 10
+    keepalive_probes: 3
+    keepalive_time: 30
 ---
 '@type': type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment
 cluster_name: http/prod/shared/30080-78ab59d4f57eb78cdb3ca67820c081ad
