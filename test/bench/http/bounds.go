@@ -49,7 +49,8 @@ var instructionBounds = report.AtMost(report.NoGoal, 325) // 319.9 and 320.2
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
-	ingressToContourBounds = report.AtMost(0.6, 0.8)   // 0.68 (0.60 to 0.75)
+	ingressToContourBounds = report.AtMost(0.6, 0.8) // 0.68 (0.60 to 0.75)
+	podToContourBounds     = report.AtMost(1, 100)
 	httpsToContourBounds   = report.AtMost(0.25, 0.1)  // 0.06 (0.03 to 0.09)
 	httpsChangeBounds      = report.AtMost(0.45, 0.72) // 0.55 (0.49 to 0.68)
 	httpRouteChangeBounds  = report.AtMost(0.45, 0.84) // 0.62 (0.50 to 0.80)

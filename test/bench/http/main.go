@@ -69,7 +69,7 @@ func main() {
 	defer stop()
 	b := &bench{ctx: ctx, checkout: value(testkit.ModuleRoot()), rounds: defaultRounds, routes: 3000, hosts: 5000, requests: 10_000, attached: 1000}
 	b.loadBalancers = 10_000
-	parts := flag.String("parts", "throughput,tls,cost,instructions,idle,balancing,metrics,authentication,accuracy,top,changes,scale,gateway,"+isolationParts,
+	parts := flag.String("parts", "throughput,tls,cost,instructions,idle,balancing,metrics,authentication,accuracy,top,changes,scale,pods,gateway,"+isolationParts,
 		"comma-separated parts to run; the others are https and httproute")
 	isolation := flag.Bool("isolation", false, "run only the parts that measure the isolation of tenants: "+isolationParts)
 	quick := flag.Bool("quick", false, "make a trial run with a tenth of the routes and requests and fewer rounds, to which most limits do not apply")
@@ -136,6 +136,7 @@ func (b *bench) run(parts []string) (err error) {
 			"top":            b.top,
 			"changes":        b.changes,
 			"scale":          b.scale,
+			"pods":           b.podReplacement,
 			"gateway":        b.gateway,
 			"https":          b.https,
 			"httproute":      b.httpRoute,
