@@ -124,6 +124,9 @@ var exceptions = map[ingressnginx.DifferenceID]func(mismatch) bool{
 		isUnusual := strings.ToLower(m.path()) != m.path() || strings.ContainsAny(m.path(), "%;") || m.addsSlashToExactPath()
 		return m.field == fieldOutcome && m.got.Status == http.StatusForbidden && m.got.application() == "" && isUnusual
 	},
+	ingressnginx.DifferenceAliasRedirect: func(m mismatch) bool {
+		return m.field == fieldOutcome && m.want.Status == http.StatusPermanentRedirect && m.Scheme == "http" && m.has("server-alias", m.Host)
+	},
 	ingressnginx.DifferenceLostLength: func(m mismatch) bool {
 		return m.is(partyBackend, fieldBody) && m.Chunked && m.gotValue == "chunked "+strconv.Itoa(m.Body)
 	},

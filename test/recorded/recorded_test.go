@@ -65,11 +65,12 @@ func TestRecordedAnswers(t *testing.T) {
 			name := fmt.Sprintf("%s#%d %s %s://%s%s", c.ID, number, r.Method, r.Scheme, r.Host, r.URI)
 			requests++
 			x := exchange{request: r, ingresses: ingresses[c.ID], want: r.Answer, got: r.replay(t, c.ID, backends)}
-			if x.streams() {
+			named := namedFor(reports[i], r.Host)
+			if x.streams() || x.Chunked && named.Has(ingressnginx.DifferenceLostLength) {
 				// Both proxies forward the start of a body that turns out to be too large. The recording omits that.
 				x.got.Seen = slices.DeleteFunc(x.got.Seen, func(seen seenRequest) bool { return seen.isPartial })
 			}
-			if checkAnswer(t, name, x, namedFor(reports[i], r.Host), explained) {
+			if checkAnswer(t, name, x, named, explained) {
 				equal++
 			}
 		}
@@ -96,8 +97,10 @@ func worstState(report migrate.Report) migrate.State {
 func namedFor(report migrate.Report, header string) sets.Set[ingressnginx.DifferenceID] {
 	name, _, _ := strings.Cut(strings.ToLower(header), ":")
 	_, parent, _ := strings.Cut(name, ".")
-	if !slices.ContainsFunc(report.Hosts, func(host migrate.Result) bool { return host.Name == name }) {
-		name = "*." + parent
+	for _, fallback := range []string{"*." + parent, "*"} {
+		if !slices.ContainsFunc(report.Hosts, func(host migrate.Result) bool { return host.Name == name }) {
+			name = fallback
+		}
 	}
 
 	named := sets.New[ingressnginx.DifferenceID]()

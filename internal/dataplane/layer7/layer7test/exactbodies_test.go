@@ -140,7 +140,10 @@ func (b *bodyTest) randomHost(name string) *featureHost {
 	if !h.has("HTTP/2 backend") && lb.CanBuffer(h.rule.MaxBodyBytes) {
 		add("buffer", 1, func(r *lb.Rule) { r.BufferBody = true })
 	}
-	add("retry", 3, func(r *lb.Rule) { r.Retry = &lb.Retry{Attempts: 2, Statuses: []int{http.StatusBadGateway}} })
+	add("retry", 3, func(r *lb.Rule) {
+		r.Retry = &lb.Retry{Attempts: 2, Statuses: []int{http.StatusBadGateway}, IdempotentOnly: b.oneIn(2)}
+		r.Retry.AttemptTimeout = pick(b.random, 0, time.Minute)
+	})
 	add("mirror", 4, func(r *lb.Rule) { r.Mirrors = []lb.Share{{Backend: backendID("mirror"), Weight: 1_000_000}} })
 	add("error pages", 3, func(r *lb.Rule) {
 		r.ErrorPages = &lb.ErrorPages{Backend: backendID("pages"), Statuses: []int{404, 413, 503}, IncludeRefusals: b.oneIn(2)}
