@@ -13,23 +13,26 @@ spec:
   unlistedHosts:
     certificate: shop
     backend: web
-    requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: c, value: d, template: true, skipErrors: true}], remove: [e]}
-    responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: c, value: d, template: true, skipErrors: true}], remove: [e]}
+    requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: c, value: d, template: true, skipErrors: true, inherited: true}], remove: [e]}
+    responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: c, value: d, template: true, skipErrors: true, inherited: true}], remove: [e]}
   virtualHosts:
   - listener: {port: 443, hostname: shop.example.com}
     hostnames: [shop.example.com]
     wildcardDepth: AnyLabels
     cipherSuites: [AES128-SHA]
     aliasOf: www.example.com
+    inherited: true
+    pathsAreExpressions: true
+    rejected: true
     owner: shop
     strictTransportSecurity: max-age=60
     expectsDefaultCertificate: true
     certificateIsFallback: true
     block: {sourceRanges: [192.0.2.0/24], userAgents: [bot], referers: [spam]}
     certificate: shop
-    passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}}]
+    passthrough: [{backend: web, priority: 1, weight: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}}]
     rules:
-    - path: {type: RegularExpression, value: /(.*), rank: 1, redirectToSlash: true, tieBreaker: /(.*)}
+    - path: {type: RegularExpression, value: /(.*), rank: 1, redirectToSlash: true, tieBreaker: /(.*), amongExpressions: Literal, onlyAmong: Expressions, wasExact: true}
       canary: true
       toMain: true
       denyHost: true
@@ -37,11 +40,11 @@ spec:
       headers: [{name: canary, value: a.*, regularExpression: true}]
       method: GET
       queryParams: [{name: a, value: b, regularExpression: true}]
-      split: [{backend: web, weight: 1, priority: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}}]
+      split: [{backend: web, weight: 1, priority: 1, requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}, responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}}]
       redirect: {scheme: https, port: 8443, statusCode: 301}
       mirrors: [{backend: web, perMillion: 10}]
-      requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}
-      responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true}], add: [{name: a, value: b, template: true, skipErrors: true}], remove: [a]}
+      requestHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}
+      responseHeaders: {set: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], add: [{name: a, value: b, template: true, skipErrors: true, inherited: true}], remove: [a]}
       rewritePrefix: /a
       rewriteHostname: a.example.com
       timeout: 30s
@@ -60,13 +63,14 @@ spec:
         path: /check
         method: POST
         allowedHeaders: [a]
-        setHeaders: [{name: a, value: b, template: true, skipErrors: true}]
+        setHeaders: [{name: a, value: b, template: true, skipErrors: true, inherited: true}]
         responseHeaders: [b]
         signInURL: /start
         maxBodyBytes: 1024
       satisfyAny: true
       clientLimits: {requestsPerSecond: 1, requestsPerMinute: 2, burstMultiplier: 3, concurrentRequests: 4, exemptRanges: [192.0.2.0/24]}
       bufferBody: true
+      grpcWeb: true
       response: {statusCode: 301, location: /a, body: a}
       affinity:
         cookie: {name: a, path: /a, domain: example.com, maxAgeSeconds: 60, sameSite: Lax, secure: true}
@@ -77,7 +81,7 @@ spec:
       responseRewrites: [{target: Location, from: /a, to: /b}]
       lastResort: true
       compression: {encodings: [gzip]}
-      errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, includeRefusals: true, setHeaders: [{name: a, value: b, template: true, skipErrors: true}]}
+      errorPages: {backend: web, statusCodes: [404], proxyErrorsOnly: true, includeRefusals: true, setHeaders: [{name: a, value: b, template: true, skipErrors: true, inherited: true}]}
       sourceRanges: [192.0.2.0/24]
       cors: {style: Ingress, allowOrigins: ["*"], allowMethods: GET, allowHeaders: a, exposeHeaders: b, allowCredentials: true, maxAgeSeconds: 60,
         wildcardDepth: AnyLabels, answerAllPreflights: true}
