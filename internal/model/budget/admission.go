@@ -188,24 +188,14 @@ func (a *Admission) Decide() (changed []string) {
 	}
 	a.stale = false
 
-	d := newDecision(a.maxWork())
 	ordered := slices.SortedFunc(maps.Values(a.entries), compareEntries)
-	var rejected []*entry
-	for i, e := range ordered {
-		if e.Standing == Waiting && i > 0 && ordered[i-1].Standing != Waiting {
-			d.addInherited(withInheritedHosts, a.limit) // A new Route must not displace hosts that are already served.
-		}
-		if rejection := a.admitUnlessExhausted(d, e); rejection != "" {
-			rejected = append(rejected, e)
-			d.verdicts[e] = Verdict{Rejection: rejection}
-		}
-	}
+	d := a.admitAll(ordered)
 	d.addInherited(withInheritedHosts, a.limit)
 	incomplete := d.addInherited(withAllInherited, a.limit)
 
 	restricting := d.requestRestrictingExpressions(ordered)
-	if len(rejected)+len(incomplete) > 0 || restricting || d.workLeft < 0 {
-		d.failClosed(rejected, incomplete, a.limit)
+	if len(d.rejected)+len(incomplete) > 0 || restricting || d.workLeft < 0 {
+		d.failClosed(incomplete, a.limit)
 	} else {
 		d.serveAdmitted()
 		if !a.sharesMatter(d.tracker) {
@@ -223,6 +213,42 @@ func (a *Admission) Decide() (changed []string) {
 	return changed
 }
 
+// admitAll decides which of the Routes fit, in order.
+//
+// A Route that asks for expressions changes others, which must then be measured again. One with many hosts could
+// be measured once for each of them. But the Routes that were admitted before usually still fit, so their
+// expressions apply from the start. Only if one of them is then rejected must each pay for its own.
+func (a *Admission) admitAll(ordered []*entry) *decision {
+	for _, standing := range []Standing{Edited, Unchanged} {
+		trusted := func(e *entry) bool { return e.Standing <= standing }
+		d := newDecision(a.maxWork())
+		if !d.expectExpressions(ordered, trusted) {
+			break
+		}
+
+		a.admitInOrder(d, ordered)
+		if !slices.ContainsFunc(d.rejected, trusted) {
+			return d
+		}
+	}
+
+	d := newDecision(a.maxWork())
+	a.admitInOrder(d, ordered)
+	return d
+}
+
+func (a *Admission) admitInOrder(d *decision, ordered []*entry) {
+	for i, e := range ordered {
+		if e.Standing == Waiting && i > 0 && ordered[i-1].Standing != Waiting {
+			d.addInherited(withInheritedHosts, a.limit) // A new Route must not displace hosts that are already served.
+		}
+		if rejection := a.admitUnlessExhausted(d, e); rejection != "" {
+			d.rejected = append(d.rejected, e)
+			d.verdicts[e] = Verdict{Rejection: rejection}
+		}
+	}
+}
+
 // decision is the state of one call to Decide.
 type decision struct {
 	tracker     *tracker
@@ -234,6 +260,7 @@ type decision struct {
 	// admitted holds the Routes that fit, in order, and served what the tracker holds for each.
 	admitted []*entry
 	served   map[*entry]placement
+	rejected []*entry
 	// analyzed holds the variants whose analysis has been subtracted from workLeft.
 	analyzed map[*variant]bool
 
@@ -302,6 +329,10 @@ func (a *Admission) admit(d *decision, e *entry, limit cost) (rejection string) 
 
 	changes := []placement{own}
 	for _, neighbor := range affected {
+		if d.workLeft < 0 {
+			d.restorePlainPaths(switched)
+			return notAnalyzed
+		}
 		changes = append(changes, d.place(neighbor, d.served[neighbor].inheritance))
 	}
 	result := d.tryPlacements(changes, limit)

@@ -12,6 +12,10 @@ import (
 // workPerByte relates the work for all Routes of a tenant, including the rejected ones, to its memory.
 const workPerByte = 1
 
+// derivedWorkFactor applies to the variants that other Routes cause. One small edit can replace all of those, and
+// must not take much longer than the analysis of one Route can.
+const derivedWorkFactor = 2
+
 const notAnalyzed = "the rules are not served because the regular expressions and restricted paths of this cluster's routes " +
 	"take too long to analyze; delete rejected routes, simplify the others, " +
 	"or ask the hub administrator to raise the Tenant's spec.quota.routeMemoryMiB"
@@ -43,7 +47,7 @@ func (d *decision) footprintOf(v *variant) *footprint {
 		return v.measurement.analyzed()
 	}
 	if d.workLeft >= 0 {
-		d.workLeft -= v.measurement.analyzed().work
+		d.workLeft -= v.work()
 	}
 	if d.workLeft < 0 {
 		return v.measurement.worstCase()
@@ -51,4 +55,12 @@ func (d *decision) footprintOf(v *variant) *footprint {
 
 	d.analyzed[v] = true
 	return v.measurement.analyzed()
+}
+
+// work analyzes v, and returns the steps for which the tenant pays.
+func (v *variant) work() int64 {
+	if v.isDerived {
+		return derivedWorkFactor * v.measurement.analyzed().work
+	}
+	return v.measurement.analyzed().work
 }

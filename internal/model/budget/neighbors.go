@@ -27,6 +27,8 @@ const inheritedPartsOmitted = "the aliases and headers that other Ingresses add 
 type variant struct {
 	route       *lb.Route
 	measurement measurement
+	// isDerived is true if other Routes have caused this form.
+	isDerived bool
 	// refusals is computed when it is first needed. It is nil for a variant that is itself a refusal.
 	refusals func() []*variant
 }
@@ -201,6 +203,17 @@ func (n *neighbors) switchToExpressions(e *entry) (switched []hostKey, affected 
 	return switched, slices.Compact(affected)
 }
 
+// expectExpressions calls switchToExpressions for the trusted Routes, before any is admitted. It reports whether
+// that changes a host.
+func (n *neighbors) expectExpressions(all []*entry, trusted func(*entry) bool) bool {
+	for _, e := range all {
+		if trusted(e) {
+			n.switchToExpressions(e)
+		}
+	}
+	return len(n.styles) > 0
+}
+
 // restorePlainPaths undoes switchToExpressions.
 func (n *neighbors) restorePlainPaths(switched []hostKey) {
 	for _, key := range switched {
@@ -256,7 +269,9 @@ func (n *neighbors) variantOf(e *entry, inherits inheritance) *variant {
 		if e.variants == nil || len(e.variants) >= maxVariants {
 			e.variants = map[string]*variant{}
 		}
-		e.variants[id.String()] = newVariant(e.Route.Variant(choose), e.Ports)
+		derived := newVariant(e.Route.Variant(choose), e.Ports)
+		derived.isDerived = true
+		e.variants[id.String()] = derived
 	}
 	return e.variants[id.String()]
 }

@@ -82,14 +82,14 @@ func refuseHost(host *lb.VirtualHost) {
 // failClosed sets the verdicts if not everything is valid and fits. It keeps the admitted Routes from serving what
 // the rejected ones restrict. The replacements can exceed the limit by a quarter, so that they also fit if the
 // admitted Routes have used it up. incomplete holds the admitted Routes that lack their inherited parts.
-func (d *decision) failClosed(rejected, incomplete []*entry, limit cost) {
+func (d *decision) failClosed(incomplete []*entry, limit cost) {
 	limit = limit.plus(cost{limit.bytes / 4, limit.time / 4})
 	unprotected := unprotectedHosts{
 		names:    map[hostKey]string{},
 		patterns: map[hostKey]string{},
-		owners:   ownersOf(slices.Concat(d.admitted, rejected)),
+		owners:   ownersOf(slices.Concat(d.admitted, d.rejected)),
 	}
-	for _, e := range rejected {
+	for _, e := range d.rejected {
 		refusals := d.variantOf(e, withoutInherited).refusals()
 		if len(refusals) == 0 {
 			continue
