@@ -1459,8 +1459,9 @@ spec:
                             properties:
                               amongExpressions:
                                 description: |-
-                                  amongExpressions says how an Exact or Prefix path matches while a Route sets pathsAreExpressions for its
-                                  host. tieBreaker must be the path as written in its source. It and rank then apply only during that time.
+                                  amongExpressions marks an Exact or Prefix path that changes while a Route sets pathsAreExpressions for its
+                                  host. rank and tieBreaker then apply only during that time. type and value can show either form of the path.
+                                  If value is not the path as written in its source, tieBreaker must be.
                                 enum:
                                 - Expression
                                 - Literal

@@ -116,8 +116,9 @@ type PathMatch struct {
 	// +kubebuilder:validation:MaxLength=1024
 	TieBreaker string `json:"tieBreaker,omitempty"`
 
-	// amongExpressions says how an Exact or Prefix path matches while a Route sets pathsAreExpressions for its
-	// host. tieBreaker must be the path as written in its source. It and rank then apply only during that time.
+	// amongExpressions marks an Exact or Prefix path that changes while a Route sets pathsAreExpressions for its
+	// host. rank and tieBreaker then apply only during that time. type and value can show either form of the path.
+	// If value is not the path as written in its source, tieBreaker must be.
 	// +optional
 	AmongExpressions PathChange `json:"amongExpressions,omitempty" oldProxy:"ignore"`
 
@@ -581,7 +582,7 @@ type VirtualHost struct {
 	// pathsAreExpressions changes the paths that have amongExpressions, in all Routes for the hostnames and for
 	// aliasOf. This Route is refused if the result exceeds the budget.
 	// +optional
-	PathsAreExpressions bool `json:"pathsAreExpressions,omitempty" oldProxy:"warn"`
+	PathsAreExpressions bool `json:"pathsAreExpressions,omitempty" oldProxy:"ignore"`
 	// rejected marks a virtual host whose source is not served, and which must not allow further requests. It
 	// activates no inherited hostnames, and its pathsAreExpressions only extends the rules that restrict access.
 	// +optional

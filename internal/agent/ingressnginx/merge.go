@@ -27,7 +27,7 @@ type mergedHost struct {
 	// ownRegex is true if the Ingress turns all paths of the host into regular expressions, whatever their pathType.
 	ownRegex bool
 
-	// regex is true if any Ingress does. It may only affect warnings.
+	// regex is true if any Ingress does. It may not affect what current proxies serve.
 	regex bool
 
 	// The remaining fields hold only what the neighbors add. The translation knows the Ingress's own settings.

@@ -142,6 +142,31 @@ func (t *translation) inBothStyles(in Input, e entry, build func(entry) []v1alph
 	return slices.Concat(plain, expression)
 }
 
+// showAmongExpressions writes the path of the rules for e as it matches among expressions, because another Ingress
+// currently asks for those. That changes nothing for the proxies that choose the style themselves. Those that predate
+// amongExpressions use the path as it is written.
+func (t *translation) showAmongExpressions(e entry, rules []v1alpha1.RouteRule) []v1alpha1.RouteRule {
+	pattern := lb.PathPattern(e.path)
+	if len(t.denial()) > 0 {
+		pattern = lb.WithLiteralMeaning(pattern)
+	}
+	expression, err := lb.PathExpression(&t.shownExpressions, pattern)
+	isUsable := err == nil && len(expression.String()) <= maxPath
+
+	return withPaths(rules, func(m *v1alpha1.PathMatch) {
+		if m.AmongExpressions == "" || m.OnlyAmong == v1alpha1.PlainPaths {
+			return
+		}
+		m.Rank = int32(len(e.path))
+		m.TieBreaker = e.path
+		if m.AmongExpressions == v1alpha1.PathBecomesExpression && isUsable {
+			m.WasExact = m.Type == v1alpha1.PathExact
+			m.Type = v1alpha1.PathRegularExpression
+			m.Value = expression.String()
+		}
+	})
+}
+
 // mayDifferAsExpression reports whether more than the match of e can change if it becomes a regular expression.
 func (s *settings) mayDifferAsExpression(in Input, e entry) bool {
 	testsPath := func(a answer) bool { return !a.wholeHost && a.path != nil }
@@ -171,7 +196,7 @@ func invalidExpression(e entry, err error) *invalidPath {
 }
 
 // literalPath returns the path of e as a request has it.
-func (e entry) literalPath() string { return lb.EscapePath(e.path, " ?#") }
+func (e entry) literalPath() string { return lb.LiteralPath(e.path) }
 
 // pathMatch converts the path of an Ingress to the match of a Route's rule, and returns the number of its
 // capture groups. Among regular expressions, the path is ranked by its length as written in the Ingress, so that
@@ -185,15 +210,19 @@ func (s *settings) pathMatch(e entry) (match *v1alpha1.PathMatch, groups int, in
 	if e.pathType == networkingv1.PathTypeExact {
 		match.Type = v1alpha1.PathExact
 	}
+	if e.change != "" {
+		match.RedirectToSlash = strings.HasSuffix(e.path, "/") && strings.Trim(e.path, "/") != ""
+		if match.Value != e.path {
+			match.TieBreaker = e.path
+		}
+		return match, 0, nil
+	}
+
 	if !e.isAlwaysPlain() {
 		match.Rank = int32(len(e.path))
 		match.TieBreaker = e.path
 	}
-
-	switch {
-	case e.change != "":
-		match.RedirectToSlash = strings.HasSuffix(e.path, "/") && strings.Trim(e.path, "/") != ""
-	case e.isExpression():
+	if e.isExpression() {
 		expression, err := s.pathExpression(e)
 		if err != nil {
 			return nil, 0, invalidExpression(e, err)

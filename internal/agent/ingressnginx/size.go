@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/lb"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
@@ -146,14 +147,14 @@ func (t *translation) routeBytes(in Input) int64 {
 	for _, e := range entries(in.Main) {
 		size := common + answers + (1+len(s.answers))*len(e.path)
 		if !e.isAlwaysPlain() {
-			size += (1 + len(s.answers)) * (rankBytes + len(e.path)) // The path is repeated as the tie breaker.
+			size += (1 + len(s.answers)) * (rankBytes + repeatedPathBytes(e.path))
 		}
 		if s.rule.Affinity != nil {
 			size += len(e.literalPath()) // A cookie has the path too.
 		}
 		if _, diverted := t.diverted[e.hostPath()]; diverted {
 			// The variants replace the rule of the main Ingress.
-			size += ruleBytes - common + variants + len(s.splits)*(rankBytes+2*len(e.path))
+			size += ruleBytes - common + variants + len(s.splits)*(rankBytes+len(e.path)+repeatedPathBytes(e.path))
 		} else if in.Canary != nil {
 			size = ruleBytes + len(e.path) // planHosts also repeats the entries for which the canary has no rule.
 		}
@@ -184,6 +185,15 @@ func (t *translation) routeBytes(in Input) int64 {
 		}
 	}
 	return total
+}
+
+// repeatedPathBytes returns the size of the copies of a path among regular expressions: the tie breaker, and the
+// escaped text that lb.WithLiteralMeaning adds.
+func repeatedPathBytes(path string) int {
+	if lb.HasOperators(path) {
+		return len(path) + len(lb.WithLiteralMeaning(path))
+	}
+	return len(path)
 }
 
 // inheritedHeaderBytes returns the most bytes that one rule gains by inheriting header changes from the server

@@ -10,6 +10,7 @@ import (
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/regex"
 	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -62,6 +63,8 @@ type translation struct {
 	borrowed sets.Set[string]
 	// diverted maps each path of the canary, if there is one, to the canary's backend for it.
 	diverted map[hostPath]networkingv1.IngressBackend
+	// shownExpressions limits the total size of the results of showAmongExpressions.
+	shownExpressions regex.Set
 }
 
 // translateIngress converts an Ingress to virtual hosts without reading any other object. It parses the annotations,
@@ -198,7 +201,11 @@ func (t *translation) hostRules(in Input, plan hostPlan) []v1alpha1.RouteRule {
 		}
 
 		build := func(e entry) []v1alpha1.RouteRule { return t.pathRules(in, site, e) }
-		rules = append(rules, t.inBothStyles(in, e, build)...)
+		own := t.inBothStyles(in, e, build)
+		if e.change != "" && in.Hosts[e.host].regex {
+			own = t.showAmongExpressions(e, own)
+		}
+		rules = append(rules, own...)
 	}
 	if len(rules) > maxItems {
 		denial = t.dropExcessRules(plan.name)

@@ -250,10 +250,17 @@ func withoutWrittenType(r *Rule) *Rule {
 	return &out
 }
 
-// restrictedPattern extends the pattern of a restricted rule by its literal meaning. Another Route must not take a
-// path such as /c++ out of its restrictions.
 func restrictedPattern(r *Rule, pattern string) string {
-	if r.Restricted() && HasOperators(pattern) {
+	if r.Restricted() {
+		return WithLiteralMeaning(pattern)
+	}
+	return pattern
+}
+
+// WithLiteralMeaning extends the pattern of a restricted path, so that it also matches its own text. Another Route
+// must not take a path such as /a+b out of its restrictions.
+func WithLiteralMeaning(pattern string) string {
+	if HasOperators(pattern) {
 		return pattern + "|" + regexp.QuoteMeta(pattern)
 	}
 	return pattern
@@ -294,7 +301,7 @@ func PathPattern(written string) string {
 	if strings.Contains(written, "[") { // An escape within brackets would stand for three characters.
 		return written
 	}
-	return EscapePath(written, " ")
+	return escapePath(written, " ")
 }
 
 // PathExpression returns the expression for a rule that matches pattern as ingress-nginx does: at the start of the
@@ -303,9 +310,12 @@ func PathExpression(expressions *regex.Set, pattern string) (*regex.Expression, 
 	return expressions.Embed("(?i)", pattern, ".*")
 }
 
-// EscapePath percent-encodes the bytes of path that are in special or are not printable ASCII. nginx compares
+// LiteralPath returns the path of an Ingress as a request has it.
+func LiteralPath(written string) string { return escapePath(written, " ?#") }
+
+// escapePath percent-encodes the bytes of path that are in special or are not printable ASCII. nginx compares
 // decoded paths, but the proxies compare them as clients send them.
-func EscapePath(path, special string) string {
+func escapePath(path, special string) string {
 	var escaped strings.Builder
 	for _, c := range []byte(path) {
 		if c < ' ' || c > '~' || strings.IndexByte(special, c) >= 0 {

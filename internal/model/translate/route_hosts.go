@@ -2,6 +2,7 @@ package translate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -143,7 +144,7 @@ func (c *routeConverter) addVirtualHost(field string, in *v1alpha1.VirtualHost) 
 		Inherited:   in.Inherited,
 		Rejected:    in.Rejected,
 
-		PathsAreExpressions:   in.PathsAreExpressions,
+		PathsAreExpressions:   in.PathsAreExpressions || slices.ContainsFunc(in.Rules, isRankedExpression),
 		CertificateIsFallback: in.CertificateIsFallback,
 	}
 	if isPrintable(in.StrictTransportSecurity) {

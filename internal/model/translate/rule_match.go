@@ -37,6 +37,7 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 	if in == nil {
 		return lb.Match{PathType: lb.PathPrefix, Path: "/", Rank: len("/"), Fallback: true}
 	}
+	in = plainForm(in)
 	m := lb.Match{PathType: lb.PathType(in.Type), Path: in.Value, Style: styleChange(in)}
 	if m.Style == nil || m.Style.Written == "" {
 		m.Rank = int(in.Rank)
@@ -55,6 +56,32 @@ func pathMatch(in *v1alpha1.PathMatch) lb.Match {
 		m.Rank = len(m.Path)
 	}
 	return m
+}
+
+// plainForm returns the path that applies among plain paths. in may show the expression that it becomes instead.
+func plainForm(in *v1alpha1.PathMatch) *v1alpha1.PathMatch {
+	if in.Type != v1alpha1.PathRegularExpression || in.AmongExpressions == "" || in.TieBreaker == "" {
+		return in
+	}
+
+	plain := *in
+	plain.Type = v1alpha1.PathPrefix
+	if in.WasExact {
+		plain.Type = v1alpha1.PathExact
+	}
+	plain.WasExact = false
+	plain.Value = lb.LiteralPath(in.TieBreaker)
+	return &plain
+}
+
+// isRankedExpression reports whether a rule has the path of an Ingress that is always a regular expression. Agents
+// that predate pathsAreExpressions show only in this way that the other paths of the host are expressions too.
+func isRankedExpression(rule v1alpha1.RouteRule) bool {
+	path := rule.Path
+	if path == nil || rule.Canary || path.Type != v1alpha1.PathRegularExpression {
+		return false
+	}
+	return path.AmongExpressions == "" && path.TieBreaker != "" && int(path.Rank) == len(path.TieBreaker)
 }
 
 // styleChange converts the fields of a path that depend on the other Routes of its host. It returns nil if none is set.

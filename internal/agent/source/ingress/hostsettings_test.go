@@ -1,10 +1,13 @@
 package ingress_test
 
 import (
+	"reflect"
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/translate"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
 )
 
@@ -26,16 +29,18 @@ func TestTLSAppliesToTheWholeHost(t *testing.T) {
 	})
 }
 
-func TestExpressionsChangeNoRouteOfANeighbor(t *testing.T) {
+func TestExpressionsChangeNoRuleOfANeighbor(t *testing.T) {
 	run(t, func(f *fixture) {
-		admin := newIngress("admin", "/(admin|ops)")
+		admin := newIngress("admin", "/(admin|ops)", "/docs/", "/my docs", "/exact")
+		admin.Spec.Rules[0].HTTP.Paths[3].PathType = new(networkingv1.PathTypeExact)
 		f.create(newService("web", 80), admin)
 		f.start()
-		before := f.route(admin).Generation
+		before, _ := translate.Route(f.route(admin), proxyClass, nil, nil)
 
 		site := withSetting(newIngress("site", "/"), "use-regex", "true")
 		f.create(site)
-		if !f.route(site).Spec.VirtualHosts[0].PathsAreExpressions || f.route(admin).Generation != before {
+		after, _ := translate.Route(f.route(admin), proxyClass, nil, nil)
+		if !f.route(site).Spec.VirtualHosts[0].PathsAreExpressions || !reflect.DeepEqual(before.Hosts, after.Hosts) {
 			f.Error("the decision about the host is not stored in the Route that asks for it, and only there")
 		}
 	})
