@@ -31,8 +31,8 @@ type adapter struct {
 	discovery   discovery
 	// reported holds the last outcome of each Ingress.
 	reported sync.Map
-	// guestWaits measures how long each Ingress has held a host for other guests.
-	guestWaits syncer.Timers
+	// joinWaits measures how long each Ingress has held a new host for other Ingresses.
+	joinWaits syncer.Timers
 	// podlessTime measures how long each Ingress has had a backend without ready Pods.
 	podlessTime syncer.Timers
 
@@ -170,7 +170,7 @@ func (*adapter) ClearStatus(context.Context, *networkingv1.Ingress) error { retu
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress) error {
 	r.reported.Delete(client.ObjectKeyFromObject(ing))
-	r.guestWaits.Stop(client.ObjectKeyFromObject(ing))
+	r.joinWaits.Stop(client.ObjectKeyFromObject(ing))
 	r.podlessTime.Stop(client.ObjectKeyFromObject(ing))
 	if err := r.releaseCompanions(ctx, ing, nil); err != nil {
 		return err
@@ -181,7 +181,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.reported.Delete(key)
-	r.guestWaits.Stop(key)
+	r.joinWaits.Stop(key)
 	r.podlessTime.Stop(key)
 	r.conflicts.remove(key)
 }

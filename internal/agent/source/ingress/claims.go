@@ -99,9 +99,10 @@ type arbiter struct {
 	at placement
 
 	// These keep the work for an Ingress from being repeated for each of its hosts.
-	listedHosts  memo[sets.Set[string]]
-	coveredHosts memo[map[string][]string]
-	restrictions memo[bool]
+	listedHosts          memo[sets.Set[string]]
+	coveredHosts         memo[map[string][]string]
+	restrictions         memo[bool]
+	neighborRestrictions memo[bool]
 }
 
 // withMemos returns a copy of a that remembers its results for each Ingress.
@@ -109,6 +110,7 @@ func (a arbiter) withMemos() arbiter {
 	a.listedHosts = memo[sets.Set[string]]{}
 	a.coveredHosts = memo[map[string][]string]{}
 	a.restrictions = memo[bool]{}
+	a.neighborRestrictions = memo[bool]{}
 	return a
 }
 

@@ -92,6 +92,10 @@ func (r *adapter) Desired(
 	if err != nil {
 		return syncer.Objects{}, nil, err
 	}
+	desired, err = b.holdPreviousAddress(ctx, desired)
+	if err != nil {
+		return syncer.Objects{}, nil, err
+	}
 	b.reportUnknownAnnotations()
 	delayed, err := b.delaysCreation(ctx, desired)
 	if err != nil {
@@ -382,6 +386,12 @@ func (b *builder) closeRoute(refusal string, tenant *v1alpha1.Tenant) *v1alpha1.
 	if at.isShared() && b.classes.holder(b.class, at, tenant, b.Defaults).parameters != b.class.parameters {
 		return nil // The closed rules would hide those of the other class.
 	}
+	return b.closedRoute()
+}
+
+// closedRoute returns the current Route with rules that refuse all requests.
+func (b *builder) closedRoute() *v1alpha1.Route {
+	at := placementOf(&b.route.Spec)
 	at.requested = b.route.Annotations[v1alpha1.AnnotationClass]
 	route := b.newRoute(at)
 	route.Spec = *routespec.ClosedSpec(&b.route.Spec)

@@ -1,10 +1,12 @@
 package ingress
 
-// One edit of a host's owner can admit or exclude several Ingresses of other namespaces (guests), whose Routes are
-// then written one by one. In between, an open path of one guest could serve what another restricts. So a guest first
-// holds the host, with rules that refuse its requests, until the other guests have followed.
+// One edit can add or remove several Ingresses of a host: its owner can admit or exclude those of other namespaces
+// (guests), and an IngressClass can move all of them to another address. Their Routes are then written one by one. In
+// between, an open path of one Ingress could serve what another restricts. So an Ingress first holds the host, with
+// rules that refuse its requests, until the others have followed.
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -13,19 +15,21 @@ import (
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
 	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const (
 	// holdInterval is the time between checks of a held host. No watch reports the Routes of other Ingresses.
 	holdInterval = 250 * time.Millisecond
-	// maxGuestWait ends the wait for a guest that gets no Route, for example because its class is invalid.
-	maxGuestWait = 30 * time.Second
+	// maxJoinWait ends the wait for an Ingress that gets no Route, for example because the hub refuses it.
+	maxJoinWait = 30 * time.Second
 )
 
-// holdSharedHosts returns desired with the hosts held that the Ingress gains or loses as a guest. desired is nil if
+// holdSharedHosts returns desired with the hosts held that the Ingress gains or loses with others. desired is nil if
 // the Ingress needs no Route, and so is the result unless it holds a host.
 func (b *builder) holdSharedHosts(ctx context.Context, a arbiter, desired *v1alpha1.Route) (*v1alpha1.Route, error) {
 	if desired != nil {
@@ -57,22 +61,22 @@ func (b *builder) holdSharedHosts(ctx context.Context, a arbiter, desired *v1alp
 	return desired, nil
 }
 
-// holdGainedHosts replaces the elements of hosts that wait for other guests.
+// holdGainedHosts replaces the elements of hosts that wait for other Ingresses.
 func (b *builder) holdGainedHosts(ctx context.Context, a arbiter, hosts []v1alpha1.VirtualHost) error {
 	waitsForAny := false
 	for i, host := range hosts {
-		waits, err := b.awaitsOtherGuests(ctx, a, host)
+		waits, err := b.awaitsNeighbors(ctx, a, host)
 		if err != nil {
 			return err
 		}
-		if waits && b.guestWaits.Start(b.key) < maxGuestWait {
+		if waits && b.joinWaits.Start(b.key) < maxJoinWait {
 			hosts[i] = b.hold(host, host.Hostnames)
 		}
 		waitsForAny = waitsForAny || waits
 	}
 
 	if !waitsForAny {
-		b.guestWaits.Stop(b.key)
+		b.joinWaits.Stop(b.key)
 	}
 	return nil
 }
@@ -97,32 +101,140 @@ func (b *builder) hold(host v1alpha1.VirtualHost, names []string) v1alpha1.Virtu
 	return held
 }
 
-// awaitsOtherGuests reports whether the Ingress starts to serve a host as a guest, before another guest that can
-// restrict some of its requests.
-func (b *builder) awaitsOtherGuests(ctx context.Context, a arbiter, host v1alpha1.VirtualHost) (bool, error) {
+// awaitsNeighbors reports whether the Ingress starts to serve a host as a guest or at a new address, before another
+// Ingress that can restrict some of its requests.
+func (b *builder) awaitsNeighbors(ctx context.Context, a arbiter, host v1alpha1.VirtualHost) (bool, error) {
 	name := routespec.Hostnames(host)[0] // Only a refusal has several.
-	owner := b.verdicts[name].owner.namespace
-	if owner == "" || owner == b.key.Namespace || !servesRequests(host) || servesHost(b.route, name) {
+	if !b.joinsWithOthers(a.at, name) || !servesRequests(host) {
 		return false, nil
 	}
 
-	claimants, err := a.claimants(ctx, name, "")
+	overlapping, err := a.overlappingHosts(ctx, name)
 	if err != nil {
 		return false, err
 	}
-	holders := slices.DeleteFunc(slices.Clone(claimants), func(ing *networkingv1.Ingress) bool { return ing.Namespace != owner })
-	for _, other := range claimants {
-		if other.Namespace == owner || client.ObjectKeyFromObject(other) == b.key || !consents(holders, other.Namespace) {
-			continue
-		}
-
-		route, err := a.routeOf(ctx, a.Hub, other)
+	for _, name := range overlapping {
+		claimants, err := a.claimants(ctx, name, "")
 		if err != nil {
 			return false, err
 		}
-		isWritten := route != nil && slices.Contains(hostsOfSpec(&route.Spec), name)
-		if !isWritten && ingressnginx.CanRestrictNeighbors(other) {
-			return true, nil
+		for _, other := range claimants {
+			if client.ObjectKeyFromObject(other) == b.key || !a.restricts(other) {
+				continue
+			}
+			if awaited, err := a.isAboutToServe(ctx, other, name); awaited || err != nil {
+				return awaited, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// joinsWithOthers reports whether the Ingress gains a host through an edit that can add other Ingresses too.
+func (b *builder) joinsWithOthers(at placement, name string) bool {
+	if b.route != nil && placementOf(&b.route.Spec).address() != at.address() {
+		return true
+	}
+
+	owner := b.verdicts[name].owner.namespace
+	isGuest := owner != "" && owner != b.key.Namespace
+	isHeld := b.route != nil && slices.ContainsFunc(b.route.Spec.VirtualHosts, func(host v1alpha1.VirtualHost) bool {
+		return host.Rejected && slices.Contains(routespec.Hostnames(host), name)
+	})
+	return (isGuest || isHeld) && !servesHost(b.route, name)
+}
+
+func (a arbiter) restricts(ing *networkingv1.Ingress) bool {
+	return a.neighborRestrictions.get(ing, ingressnginx.CanRestrictNeighbors)
+}
+
+// isAboutToServe reports whether the Route of ing lacks a host that it will get at the arbiter's address.
+func (a arbiter) isAboutToServe(ctx context.Context, ing *networkingv1.Ingress, host string) (bool, error) {
+	route, err := a.routeOf(ctx, a.Hub, ing)
+	if err != nil {
+		return false, err
+	}
+	if route != nil && placementOf(&route.Spec).address() == a.at.address() && slices.Contains(hostsOfSpec(&route.Spec), host) {
+		return false, nil
+	}
+
+	belongs, err := a.belongsAtAddress(ctx, ing)
+	if err != nil || !belongs {
+		return false, err
+	}
+	return a.mayUse(ctx, ing.Namespace, host)
+}
+
+// belongsAtAddress reports whether ing should be served at the arbiter's address.
+func (a arbiter) belongsAtAddress(ctx context.Context, ing *networkingv1.Ingress) (bool, error) {
+	if class := a.classes.of(ing); class == nil || !class.spec.AllowsNamespace(ing.Namespace) {
+		return false, nil
+	}
+	return a.hasSameAddress(ctx, ing)
+}
+
+// mayUse reports whether a namespace may use a host. Unlike checkHost, it assigns no owner.
+func (a arbiter) mayUse(ctx context.Context, namespace, host string) (bool, error) {
+	owner, err := a.currentOwner(ctx, host)
+	if err != nil {
+		return false, err
+	}
+	if owner.namespace == "" {
+		if wildcard := routespec.WildcardOver(host); wildcard != "" {
+			return a.mayUse(ctx, namespace, wildcard)
+		}
+		return true, nil
+	}
+
+	holders, err := a.claimants(ctx, host, owner.namespace)
+	if err != nil {
+		return false, err
+	}
+	return a.admits(ctx, host, owner.namespace, holders, namespace)
+}
+
+// overlappingHosts returns host, and the names whose rules can get the same requests: the wildcard over it, or the
+// hosts of Ingresses below it.
+func (a arbiter) overlappingHosts(ctx context.Context, host string) ([]string, error) {
+	hosts := sets.New(host)
+	if wildcard := routespec.WildcardOver(host); wildcard != "" {
+		hosts.Insert(wildcard)
+	}
+	if !lb.IsWildcard(host) {
+		return sets.List(hosts), nil
+	}
+
+	covered, err := a.listServed(ctx, a.classes, client.MatchingFields{referenceIndex: coveredReference(host)})
+	for _, ing := range covered {
+		hosts.Insert(a.coveredHosts.get(ing, hostsByWildcard)[host]...)
+	}
+	return sets.List(hosts), err
+}
+
+// leavesFunc reports whether the Ingress with the given key will stop serving a host.
+type leavesFunc func(key syncer.Key, host string) (bool, error)
+
+// outlastsOthers reports whether another Ingress that leaves still serves requests that the rules for host can get.
+func (b *builder) outlastsOthers(ctx context.Context, a arbiter, host string, leaves leavesFunc) (bool, error) {
+	overlapping, err := a.overlappingHosts(ctx, host)
+	if err != nil {
+		return false, err
+	}
+
+	for _, name := range overlapping {
+		routes, err := a.routesWith(ctx, name)
+		if err != nil {
+			return false, err
+		}
+		for i := range routes {
+			origin, _ := ingressOf(&routes[i])
+			isHere := placementOf(&routes[i].Spec).address() == a.at.address()
+			if origin == b.key || !isHere || !servesHost(&routes[i], name) {
+				continue
+			}
+			if waits, err := leaves(origin, name); waits || err != nil {
+				return waits, err
+			}
 		}
 	}
 	return false, nil
@@ -130,30 +242,49 @@ func (b *builder) awaitsOtherGuests(ctx context.Context, a arbiter, host v1alpha
 
 // outlastsOtherGuests reports whether the Ingress loses a host on which another excluded guest still serves requests.
 func (b *builder) outlastsOtherGuests(ctx context.Context, a arbiter, host string) (bool, error) {
-	v, known := b.verdicts[host]
-	if !known || v.allowed {
+	if v, known := b.verdicts[host]; !known || v.allowed {
 		return false, nil
 	}
+	return b.outlastsOthers(ctx, a, host, func(key syncer.Key, host string) (bool, error) {
+		allowed, err := a.mayUse(ctx, key.Namespace, host)
+		return err == nil && !allowed, err
+	})
+}
 
-	routes, err := a.routesWith(ctx, host)
-	if err != nil {
-		return false, err
+// holdPreviousAddress returns desired, which may be nil. But if the Ingress restricts access, and leaves its address
+// together with another one that still serves requests there, it returns a Route that stays and refuses its requests.
+func (b *builder) holdPreviousAddress(ctx context.Context, desired *v1alpha1.Route) (*v1alpha1.Route, error) {
+	if b.route == nil {
+		return desired, nil
 	}
-	holders, err := a.claimants(ctx, host, v.owner.namespace)
-	if err != nil {
-		return false, err
+	previous := placementOf(&b.route.Spec)
+	stays := desired != nil && placementOf(&desired.Spec).address() == previous.address()
+	if stays || !ingressnginx.CanRestrictNeighbors(b.ingress) {
+		return desired, nil
 	}
-	for i := range routes {
-		origin, _ := ingressOf(&routes[i])
-		if origin == b.key || !servesHost(&routes[i], host) {
-			continue
+
+	a := arbiter{adapter: b.adapter, tenant: b.Defaults.Tenant(), classes: b.classes, at: previous}.withMemos()
+	leaves := func(key syncer.Key, _ string) (bool, error) {
+		ing, err := syncer.Get[*networkingv1.Ingress](ctx, b.Tenant, key)
+		if err != nil || ing == nil {
+			return false, err // The Route of a missing Ingress may be retained.
 		}
-		allowed, err := a.admits(ctx, host, v.owner.namespace, holders, origin.Namespace)
-		if err != nil || !allowed {
-			return err == nil, err
+		belongs, err := a.belongsAtAddress(ctx, cmp.Or(b.classes.serve(ing), ing))
+		return err == nil && !belongs, err
+	}
+
+	for _, host := range hostsOfSpec(&b.route.Spec) {
+		holds, err := b.outlastsOthers(ctx, a, host, leaves)
+		if err != nil {
+			return nil, err
+		}
+		if holds {
+			b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, holdInterval)
+			b.edit = routespec.Edit{Tightens: true}
+			return b.closedRoute(), nil
 		}
 	}
-	return false, nil
+	return desired, nil
 }
 
 // servesHost reports whether route, which may be nil, answers any request for a host with anything but a refusal.

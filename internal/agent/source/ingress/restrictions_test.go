@@ -31,6 +31,11 @@ const (
 	allowList      = "allowlist-source-range"
 )
 
+var proxyClass = &v1alpha1.LoadBalancerClass{
+	ObjectMeta: metav1.ObjectMeta{Name: golden.Class},
+	Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}},
+}
+
 // TestRestrictionsNeverOpen edits random Ingresses that share a host, and evaluates requests as the proxies do.
 func TestRestrictionsNeverOpen(t *testing.T) {
 	t.Parallel()
@@ -73,14 +78,9 @@ type write struct {
 }
 
 func newWorld(f *fixture, seed uint64) *world {
-	w := &world{fixture: f, random: rand.New(rand.NewPCG(seed, 0)), admitted: map[string]int64{}}
-	w.admission = budget.NewAdmission()
+	w := newEmptyWorld(f)
+	w.random = rand.New(rand.NewPCG(seed, 0))
 	w.admission.SetLimit(oneOf[int64](w, budget.DefaultBytes, budget.DefaultBytes, 8<<20))
-	f.hub.Observe(w.recordWrite)
-
-	guestService := newService("web", 81)
-	guestService.Namespace = guestNamespace
-	f.create(newService("web", 80), newEndpoints(), guestService)
 	f.start()
 
 	w.owner = newIngress("owner", "/owner")
@@ -113,6 +113,12 @@ func (w *world) recordWrite(before, after client.Object) {
 	} else if route, ok := before.(*v1alpha1.Route); ok {
 		w.writes = append(w.writes, write{name: route.Name})
 	}
+}
+
+func (w *world) forgetWrites() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writes = nil
 }
 
 // add creates an Ingress, and waits until it is served.
@@ -170,7 +176,7 @@ func (w *world) randomRule() networkingv1.IngressRule {
 		}
 	}
 
-	rule := newRule(shopHost, "web", paths...)
+	rule := newRule(oneOf(w, shopHost, shopHost, shopHost, wildcardHost), "web", paths...)
 	for i := range rule.HTTP.Paths {
 		if w.oneIn(4) {
 			rule.HTTP.Paths[i].PathType = new(networkingv1.PathTypeExact)
@@ -294,9 +300,7 @@ func isCanary(ing *networkingv1.Ingress) bool { return ing.Annotations[nginx+"ca
 func (w *world) check(e edit) {
 	routesBefore, admittedBefore := w.routes(), w.admitted
 	before := w.serve(routesBefore)
-	w.mu.Lock()
-	w.writes = nil
-	w.mu.Unlock()
+	w.forgetWrites()
 
 	e.apply()
 	w.settle()
@@ -320,6 +324,9 @@ func (w *world) check(e edit) {
 	for name := range admittedAfter {
 		freesBudget = freesBudget || before.rejected[name]
 	}
+	for name := range before.incomplete {
+		freesBudget = freesBudget || !after.incomplete[name]
+	}
 	for r := range after.open {
 		if (e.isInvalid || isOverBudget) && !freesBudget && before.isRestricted(r) {
 			w.Fatalf("an invalid or rejected Ingress has opened %v", r)
@@ -338,7 +345,7 @@ func (w *world) checkOwnPaths(s *served) {
 	for _, ing := range w.ingresses {
 		route := w.findRoute(ing)
 		mayUseHost := route != nil && slices.ContainsFunc(route.Spec.VirtualHosts, isShop)
-		if ing.Annotations[nginx+allowList] == "" || isCanary(ing) || !mayUseHost {
+		if ing.Annotations[nginx+allowList] == "" || isCanary(ing) || !mayUseHost || ing.Spec.Rules[0].Host != shopHost {
 			continue
 		}
 		for _, path := range ing.Spec.Rules[0].HTTP.Paths {
@@ -392,18 +399,14 @@ type served struct {
 	open map[request]*lb.Rule
 	// restricted holds the requests that a rule refuses or restricts.
 	restricted map[request]bool
-	// rejected names the Routes that exceed the budget.
-	rejected map[string]bool
+	// rejected names the Routes that exceed the budget, and incomplete those of which a part does.
+	rejected, incomplete map[string]bool
 }
 
 func (s *served) isRestricted(r request) bool { return s.restricted[r] && s.open[r] == nil }
 
 // serve admits, merges and evaluates Routes as a proxy does.
 func (w *world) serve(routes map[string]*v1alpha1.Route) *served {
-	class := &v1alpha1.LoadBalancerClass{
-		ObjectMeta: metav1.ObjectMeta{Name: golden.Class},
-		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}},
-	}
 	parent := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Ports: []clusterv1.Port{
 		{Protocol: clusterv1.ProtocolTCP, Port: 80, Mode: clusterv1.ModeHTTP},
 	}}}
@@ -416,7 +419,7 @@ func (w *world) serve(routes map[string]*v1alpha1.Route) *served {
 	for name, route := range routes {
 		withStatus := *route
 		withStatus.Status.AdmittedGeneration = w.admitted[name]
-		if model, _ := translate.Route(&withStatus, class, nil, nil); model != nil {
+		if model, _ := translate.Route(&withStatus, proxyClass, nil, nil); model != nil {
 			w.admission.Set(translate.RouteCandidate(&withStatus, model, parent))
 		}
 	}
@@ -424,10 +427,14 @@ func (w *world) serve(routes map[string]*v1alpha1.Route) *served {
 	w.known = routes
 
 	s := &served{open: map[request]*lb.Rule{}, restricted: map[request]bool{}, rejected: map[string]bool{}}
+	s.incomplete = map[string]bool{}
 	var attached []lb.Attachment
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		verdict := w.admission.Verdict(name)
 		s.rejected[name] = verdict.Rejection != ""
+		if verdict.Warning != "" {
+			s.incomplete[name] = true
+		}
 		if verdict.Route != nil {
 			attached = append(attached, lb.Attachment{Tenant: golden.Tenant, Route: verdict.Route})
 		}
