@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -175,6 +176,44 @@ func TestRouteReportsUnpublishedHostname(t *testing.T) {
 
 		if len(f.events) != 1 || !f.events[0].Warning || f.events[0].About.Kind != "HTTPRoute" {
 			f.Errorf("got the events %+v, want one warning about the HTTPRoute", f.events)
+		}
+	})
+}
+
+func TestParentReportsExpiredCertificate(t *testing.T) {
+	const message = "The certificate for shop.test expired"
+	expire := func(o client.Object) {
+		route, ok := o.(*v1alpha1.Route)
+		if !ok || len(route.Spec.Listeners) == 0 {
+			return
+		}
+		degraded := route.Status.Conditions[0]
+		degraded.Type = clusterv1.ConditionDegraded
+		degraded.Reason = v1alpha1.ReasonCertificateExpired
+		degraded.Message = message
+		route.Status.Conditions = append(route.Status.Conditions, degraded)
+	}
+
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.hub.setFaults(faults{status: expire})
+		s.patch(s.gateway, `spec: {allowedListeners: {namespaces: {from: Same}}, listeners: [{name: http, protocol: HTTP, port: 81}]}`)
+		set := &gwv1.ListenerSet{}
+		s.create(set, "more", `spec: {parentRef: {name: edge}, listeners: [{name: other, protocol: HTTP, port: 8080}]}`)
+		s.advance(time.Minute)
+
+		s.expectGateway("Programmed", "True/Programmed", message)
+		s.refresh(set)
+		s.expectCondition(set.Status.Conditions, "Programmed", "True/Programmed", []string{message})
+
+		var warned []string
+		for _, e := range f.events {
+			if e.Warning && e.Reason == v1alpha1.ReasonCertificateExpired {
+				warned = append(warned, e.About.Kind)
+			}
+		}
+		if want := []string{"Gateway", "ListenerSet"}; !slices.Equal(warned, want) {
+			f.Errorf("got warnings about %v, want %v", warned, want)
 		}
 	})
 }

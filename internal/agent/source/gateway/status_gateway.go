@@ -21,7 +21,7 @@ func (p *reconcilePass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	addresses := g.assignedAddresses()
 
 	notProgrammed := withReason(gwv1.GatewayReasonInvalid, firstProblem(g.rejected, listenersNotReady))
-	warning := g.warning
+	warning := firstProblem(p.listenerWarning(g.parent), g.warning)
 	if g.rejected == nil {
 		// listenersNotReady already reports a LoadBalancer that is only pending.
 		hubProblem, hubWarning := p.loadBalancerProblem(g)
@@ -173,9 +173,14 @@ func (p *reconcilePass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatu
 	}
 
 	notProgrammed := firstProblem(set.rejected, withReason(gwv1.ListenerSetReasonInvalid, listenerProblem))
+	warning := p.listenerWarning(set)
+
 	conditions := newConditionList(set, old.Conditions)
 	conditions.addParentAccepted(set)
-	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
+	conditions.addProgrammed(conditionProgrammed, notProgrammed, warning)
+	if notProgrammed == nil {
+		p.emitNewWarning(kindListenerSet, set, old.Conditions, warning)
+	}
 	p.reportIgnored(kindListenerSet, set, conditions, p.model.ignoredOfParent(set))
 	next.Conditions = conditions.list
 	return next

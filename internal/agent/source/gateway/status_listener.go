@@ -118,3 +118,14 @@ func (p *reconcilePass) listenerHubProblem(l *listener) *diagnostic.Problem {
 	problem, _ := p.hubRouteProblem(l.parent.hubID())
 	return problem
 }
+
+// listenerWarning returns what is degraded in the hub's Route for the listeners of a Gateway or ListenerSet, such as a
+// certificate that expires soon, or nil.
+func (p *reconcilePass) listenerWarning(of *parent) *diagnostic.Problem {
+	isServedByRoute := func(l *listener) bool { return l.notProgrammed == nil && !l.isLayer4() }
+	if !slices.ContainsFunc(of.listeners, isServedByRoute) {
+		return nil
+	}
+	_, warning := p.hubRouteProblem(of.hubID())
+	return warning
+}
