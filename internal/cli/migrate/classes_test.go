@@ -248,6 +248,15 @@ func TestCheckConsidersWhatIsInFrontOfTheController(t *testing.T) {
 	}
 }
 
+func TestClassWithoutControllerGetsDefaultsOfIngressNginx(t *testing.T) {
+	ingress := ingressYAML("a/shop", "", "shop.test")
+	want := writtenSpec(t, Check(readText(t, controllerYAML("")+ingress)), "fairlead-nginx").DefaultAnnotations
+	got := writtenSpec(t, Check(readText(t, ingress)), "fairlead-nginx").DefaultAnnotations
+	if got[nginxPrefix+"proxy-body-size"] != "1m" || !maps.Equal(got, want) {
+		t.Errorf("got the default annotations %v, want %v", got, want)
+	}
+}
+
 func TestFilesWithoutControllerAreReadyOnlyIfNothingCanHideOne(t *testing.T) {
 	objects := readText(t, ingressYAML("a/shop", "", "shop.test"))
 	r := Check(objects)

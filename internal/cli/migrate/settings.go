@@ -23,12 +23,8 @@ const (
 
 // translateConfig carries the keys of ingress-nginx's ConfigMap that affect responses over to the class, or reports
 // them as findings. docs/reference/ingress-nginx-settings.md lists all keys. It must run after translateFlags,
-// because error pages need the default backend.
+// because error pages need the default backend. Without a ConfigMap or controller, ingress-nginx's defaults apply.
 func (c *class) translateConfig(o *Objects) {
-	if c.controller.object == "" {
-		return
-	}
-
 	c.translateAccess()
 	c.translateAuthentication()
 	c.translateRedirects()
