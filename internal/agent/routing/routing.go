@@ -42,7 +42,9 @@ func CopySecret(name, origin string, secret *v1.Secret, current *v1alpha1.RouteC
 	if secret == nil {
 		return nil, errors.New("does not exist; create it, or wait until it is issued")
 	}
-	text := func(key string) string { return strings.ToValidUTF8(string(secret.Data[key]), "") }
+	text := func(key string) string {
+		return strings.ToValidUTF8(string(lb.WithoutByteOrderMarks(secret.Data[key])), "")
+	}
 	spec := v1alpha1.RouteCertificateSpec{Certificate: text(v1.TLSCertKey), PrivateKey: text(v1.TLSPrivateKeyKey)}
 	if len(spec.Certificate) > 48<<10 || len(spec.PrivateKey) > 12<<10 {
 		return nil, errors.New("is too large; use at most 48 KiB for tls.crt and 12 KiB for tls.key")

@@ -1,17 +1,14 @@
 package lb
 
 import (
-	"bytes"
 	"crypto/ecdsa"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -26,6 +23,7 @@ const (
 // accepts, in the form that EncodeCertificate returns. Those who store a certificate call it first, and keep the
 // previous one after an error. The error names the faulty part, and contains no key material.
 func ParseCertificate(chain, key []byte) (*tls.Certificate, error) {
+	chain, key = WithoutByteOrderMarks(chain), WithoutByteOrderMarks(key)
 	if err := checkChain(chain); err != nil {
 		return nil, err
 	}
@@ -43,82 +41,17 @@ func ParseCertificate(chain, key []byte) (*tls.Certificate, error) {
 	return &c, nil
 }
 
-// checkChain returns an error for a damaged certificate, which tls.X509KeyPair would silently omit or not parse.
+// checkChain returns an error for a damaged certificate, which tls.X509KeyPair would silently omit or not parse. It does
+// not repair a missing newline, because Contour and older proxies read the stored text, and would refuse it.
 func checkChain(chain []byte) error {
-	// A block can lose either of its boundaries. Without a newline between two blocks, both are lost.
-	begin, end := []byte("BEGIN CERTIFICATE-"), []byte("END CERTIFICATE-")
-
-	for number := 1; ; {
-		block, rest := pem.Decode(chain)
-		consumed := chain[:len(chain)-len(rest)]
-		if block == nil {
-			consumed = chain
+	certificates, damaged := DecodePEM(chain, "CERTIFICATE")
+	if damaged > 0 {
+		return fmt.Errorf("certificate %d of the chain is not valid PEM, for example because a newline is missing after its END line", damaged)
+	}
+	for i, der := range certificates {
+		if err := CheckCertificateLayout(der); err != nil {
+			return fmt.Errorf("certificate %d of the chain is damaged: %w", i+1, err)
 		}
-
-		isCertificate := block != nil && block.Type == "CERTIFICATE"
-		boundaries := bytes.Count(consumed, begin) + bytes.Count(consumed, end)
-		switch {
-		case isCertificate && boundaries > 2, !isCertificate && boundaries > 0:
-			return fmt.Errorf("certificate %d of the chain is not valid PEM, for example because a newline is missing after its END line", number)
-		case block == nil:
-			return nil
-		case isCertificate:
-			if err := checkEncoding(block.Bytes); err != nil {
-				return fmt.Errorf("certificate %d of the chain is damaged: %w", number, err)
-			}
-			number++
-		}
-		chain = rest
-	}
-}
-
-// certificateLayout has the fields of RFC 5280, section 4.1.
-type certificateLayout struct {
-	Signed struct {
-		Version    int `asn1:"optional,explicit,default:0,tag:0"`
-		Serial     asn1.RawValue
-		Algorithm  pkix.AlgorithmIdentifier
-		Issuer     []attributeSET
-		Validity   struct{ NotBefore, NotAfter asn1.RawValue }
-		Subject    []attributeSET
-		PublicKey  publicKeyLayout
-		IssuerID   asn1.BitString    `asn1:"optional,tag:1"`
-		SubjectID  asn1.BitString    `asn1:"optional,tag:2"`
-		Extensions [][]asn1.RawValue `asn1:"optional,explicit,tag:3"`
-	}
-	Algorithm pkix.AlgorithmIdentifier
-	Signature asn1.BitString
-}
-
-type publicKeyLayout struct {
-	Algorithm pkix.AlgorithmIdentifier
-	Key       asn1.BitString
-}
-
-// attributeSET needs that suffix to be encoded as a set.
-type attributeSET []struct {
-	Type  asn1.ObjectIdentifier
-	Value asn1.RawValue
-}
-
-// checkEncoding parses a certificate. Go ignores data after the last field of each structure, but Envoy refuses it.
-func checkEncoding(der []byte) error {
-	parsed, err := x509.ParseCertificate(der)
-	if err != nil {
-		return err
-	}
-	var layout certificateLayout
-	if _, err := asn1.Unmarshal(der, &layout); err != nil {
-		return err
-	}
-
-	hasExtraField := func(extension []asn1.RawValue) bool {
-		return len(extension) > 3 || len(extension) == 3 && extension[1].Tag != asn1.TagBoolean
-	}
-	extensions := layout.Signed.Extensions
-	known, err := asn1.Marshal(layout)
-	if err != nil || len(known) != len(der) || len(extensions) != len(parsed.Extensions) || slices.ContainsFunc(extensions, hasExtraField) {
-		return errors.New("it has data outside its fields")
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package ingress
 import (
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -239,11 +239,11 @@ func (b *builder) readCertifiedNames(ctx context.Context, ing *networkingv1.Ingr
 
 // certifiedNames returns the DNS names in the first certificate of a PEM chain. It can have thousands.
 func certifiedNames(chain []byte) sets.Set[string] {
-	block, _ := pem.Decode(chain)
-	if block == nil {
+	certificates, _ := lb.DecodePEM(chain, "CERTIFICATE")
+	if len(certificates) == 0 {
 		return nil
 	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
+	leaf, err := x509.ParseCertificate(certificates[0])
 	if err != nil {
 		return nil
 	}

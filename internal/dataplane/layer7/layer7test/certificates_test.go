@@ -70,6 +70,10 @@ func TestEnvoyServesEveryAcceptedCertificate(t *testing.T) {
 }
 
 func (e *env) expectChain(host string, want [][]byte) error {
+	if _, err := x509.ParseCertificates(slices.Concat(want...)); err != nil {
+		return e.expectRawChain(host, want)
+	}
+
 	c, err := tls.Dial("tcp", e.secure.Bind.String(), &tls.Config{ServerName: host, InsecureSkipVerify: true})
 	if err != nil {
 		return err
@@ -81,6 +85,35 @@ func (e *env) expectChain(host string, want [][]byte) error {
 		return fmt.Errorf("got another chain, for %q", got[0].Subject)
 	}
 	return nil
+}
+
+// expectRawChain is for chains that Go's client cannot parse. TLS 1.2 sends them unencrypted.
+func (e *env) expectRawChain(host string, want [][]byte) error {
+	c, err := net.Dial("tcp", e.secure.Bind.String())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	recorded := &recordingConn{Conn: c}
+	err = tls.Client(recorded, &tls.Config{ServerName: host, InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}).Handshake()
+	for i, der := range want {
+		if !bytes.Contains(recorded.received, der) {
+			return fmt.Errorf("the handshake lacks certificate %d, and ended with: %w", i+1, err)
+		}
+	}
+	return nil
+}
+
+type recordingConn struct {
+	net.Conn
+	received []byte
+}
+
+func (c *recordingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.received = append(c.received, b[:n]...)
+	return n, err
 }
 
 // oddCertificate returns a chain with unusual fields, and often with a changed byte.
