@@ -1,7 +1,6 @@
 package layer7
 
 import (
-	"crypto/x509"
 	"fmt"
 	"time"
 
@@ -21,10 +20,10 @@ type expiryCheck struct {
 // attached holds the Routes of each listener.
 func expiryProblems(config *Config, attached map[lb.FrontendID][]lb.Attachment, now time.Time) ([]lb.Problem, time.Time) {
 	c := &expiryCheck{now: now, reported: map[lb.ObjectRef]bool{}}
-	overdue := map[lb.CertificateID]*x509.Certificate{}
+	overdue := map[lb.CertificateID]*Certificate{}
 	for id, certificate := range config.Certificates {
-		if leaf := c.ifOverdue(certificate); leaf != nil {
-			overdue[id] = leaf
+		if c.isOverdue(certificate) {
+			overdue[id] = certificate
 		}
 	}
 
@@ -37,34 +36,30 @@ func expiryProblems(config *Config, attached map[lb.FrontendID][]lb.Attachment, 
 		}
 	}
 	for id, b := range config.Backends {
-		if leaf := c.ifOverdue(b.ClientCertificate); leaf != nil && b.Route != "" {
-			c.report(RouteRef(id.Tenant, b.Route), "the client certificate for the backends", leaf)
+		if c.isOverdue(b.ClientCertificate) && b.Route != "" {
+			c.report(RouteRef(id.Tenant, b.Route), "the client certificate for the backends", b.ClientCertificate.Expiry())
 		}
 	}
 	return c.problems, c.next
 }
 
-// ifOverdue returns the leaf of a certificate that should have been renewed, or nil. certificate can be nil.
-func (c *expiryCheck) ifOverdue(certificate *Certificate) *x509.Certificate {
+// isOverdue reports whether a certificate should have been renewed. certificate can be nil.
+func (c *expiryCheck) isOverdue(certificate *Certificate) bool {
 	if certificate == nil || certificate.Parsed == nil || certificate.Parsed.Leaf == nil {
-		return nil
+		return false
 	}
 
-	leaf := certificate.Parsed.Leaf
-	deadline := lb.RenewalDeadline(leaf)
-	for _, change := range []time.Time{deadline, leaf.NotAfter} {
+	expiry := certificate.Expiry()
+	for _, change := range []time.Time{expiry.RenewalDeadline, expiry.NotAfter} {
 		if change.After(c.now) && (c.next.IsZero() || change.Before(c.next)) {
 			c.next = change
 		}
 	}
-	if c.now.Before(deadline) {
-		return nil
-	}
-	return leaf
+	return !c.now.Before(expiry.RenewalDeadline)
 }
 
 // checkRoute reports a Route if one of its listeners or hosts is served with an overdue certificate.
-func (c *expiryCheck) checkRoute(a lb.Attachment, hosts []*lb.Host, overdue map[lb.CertificateID]*x509.Certificate) {
+func (c *expiryCheck) checkRoute(a lb.Attachment, hosts []*lb.Host, overdue map[lb.CertificateID]*Certificate) {
 	var names []string
 	for _, l := range a.Route.Listeners {
 		names = append(names, l.Hostname)
@@ -81,13 +76,13 @@ func (c *expiryCheck) checkRoute(a lb.Attachment, hosts []*lb.Host, overdue map[
 			continue
 		}
 		for _, id := range h.Certificates() {
-			leaf := overdue[id]
+			certificate := overdue[id]
 			switch {
-			case leaf == nil:
+			case certificate == nil:
 			case !id.IsDefault():
-				c.report(RouteRef(a.Tenant, a.Route.Name), "the certificate for "+describeHost(name), leaf)
-			case leaf.VerifyHostname(name) == nil:
-				c.report(RouteRef(a.Tenant, a.Route.Name), "the hub administrator's default certificate for "+name, leaf)
+				c.report(RouteRef(a.Tenant, a.Route.Name), "the certificate for "+describeHost(name), certificate.Expiry())
+			case certificate.Parsed.Leaf.VerifyHostname(name) == nil:
+				c.report(RouteRef(a.Tenant, a.Route.Name), "the hub administrator's default certificate for "+name, certificate.Expiry())
 			}
 		}
 	}
@@ -101,22 +96,25 @@ func describeHost(name string) string {
 }
 
 // report adds the first problem of a Route. what names the certificate.
-func (c *expiryCheck) report(route lb.ObjectRef, what string, leaf *x509.Certificate) {
+func (c *expiryCheck) report(route lb.ObjectRef, what string, expiry lb.Expiry) {
 	if c.reported[route] {
 		return
 	}
 	c.reported[route] = true
 
-	expiry := leaf.NotAfter.UTC().Format(time.RFC3339)
+	if expiry.Intermediate {
+		what = "the intermediate CA in the chain of " + what
+	}
+	date := expiry.NotAfter.UTC().Format(time.RFC3339)
 	problem := lb.Problem{
 		Object:  route,
 		Effect:  lb.Degraded,
 		Reason:  "CertificateExpiring",
-		Message: fmt.Sprintf("%s expires at %s; renew it in its Secret", what, expiry),
+		Message: fmt.Sprintf("%s expires at %s; renew it in its Secret", what, date),
 	}
-	if !c.now.Before(leaf.NotAfter) {
+	if !c.now.Before(expiry.NotAfter) {
 		problem.Reason = "CertificateExpired"
-		problem.Message = fmt.Sprintf("%s expired at %s, so TLS peers refuse it; renew it in its Secret", what, expiry)
+		problem.Message = fmt.Sprintf("%s expired at %s, so TLS peers refuse it; renew it in its Secret", what, date)
 	}
 	c.problems = append(c.problems, problem)
 }

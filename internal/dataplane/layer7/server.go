@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net/netip"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -146,6 +147,15 @@ type Certificate struct {
 	// ChainPEM and KeyPEM are the text that was parsed. Servers get the result of lb.EncodeCertificate instead.
 	ChainPEM, KeyPEM []byte
 	Parsed           *tls.Certificate
+
+	expiryOnce sync.Once
+	expiry     lb.Expiry
+}
+
+// Expiry returns the result of lb.ExpiryOf, which it computes only once.
+func (c *Certificate) Expiry() lb.Expiry {
+	c.expiryOnce.Do(func() { c.expiry = lb.ExpiryOf(c.Parsed) })
+	return c.expiry
 }
 
 // NodePortReuse is how long a connection to a backend with NodePort may start new requests.

@@ -1,6 +1,7 @@
 package lb
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/rsa"
 	"crypto/tls"
@@ -122,6 +123,45 @@ func EncodeCertificate(c *tls.Certificate) (chain, key []byte) {
 	}
 	der, _ := x509.MarshalPKCS8PrivateKey(c.PrivateKey) // It supports every key that can be parsed.
 	return chain, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+}
+
+// Expiry says when clients start to refuse a chain.
+type Expiry struct {
+	NotAfter, RenewalDeadline time.Time
+	// Intermediate is true if the dates are those of the leaf's issuer.
+	Intermediate bool
+}
+
+// ExpiryOf returns the dates of the leaf or of its direct issuer, whichever expires first. Other certificates of the
+// chain do not count, because clients often do not need them, such as a cross-signed root. It parses the chain, so
+// callers should keep the result.
+func ExpiryOf(c *tls.Certificate) Expiry {
+	first := c.Leaf
+	if issuer := latestIssuer(c); issuer != nil && issuer.NotAfter.Before(first.NotAfter) {
+		first = issuer
+	}
+	return Expiry{NotAfter: first.NotAfter, RenewalDeadline: RenewalDeadline(first), Intermediate: first != c.Leaf}
+}
+
+// latestIssuer returns the certificate of the leaf's issuer that expires last, or nil if the chain has none that Go can
+// parse. A self-signed leaf is its own issuer.
+func latestIssuer(c *tls.Certificate) (latest *x509.Certificate) {
+	for _, der := range c.Certificate {
+		candidate, err := x509.ParseCertificate(der)
+		if err != nil || !isIssuer(candidate, c.Leaf) {
+			continue
+		}
+		if latest == nil || candidate.NotAfter.After(latest.NotAfter) {
+			latest = candidate
+		}
+	}
+	return latest
+}
+
+// isIssuer compares the names, and the key IDs if both certificates have one.
+func isIssuer(candidate, leaf *x509.Certificate) bool {
+	lacksKeyID := len(candidate.SubjectKeyId) == 0 || len(leaf.AuthorityKeyId) == 0
+	return bytes.Equal(candidate.RawSubject, leaf.RawIssuer) && (lacksKeyID || bytes.Equal(candidate.SubjectKeyId, leaf.AuthorityKeyId))
 }
 
 // RenewalDeadline returns when a certificate's owner must be warned: 14 days before it expires, or when a sixth of its

@@ -191,7 +191,7 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 		}
 		if c != nil {
 			next[p.ID] = c
-			s.o.Expiry.set(p.ID, p.Secret, c.Parsed.Leaf)
+			s.o.Expiry.set(p.ID, p.Secret, c.Expiry())
 		}
 	}
 	if maps.Equal(next, s.current) {

@@ -2,7 +2,6 @@ package certificates
 
 import (
 	"cmp"
-	"crypto/x509"
 
 	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,7 +16,7 @@ type ExpiryMetrics struct {
 // published is what the metrics say about one certificate.
 type published struct {
 	secret string
-	leaf   *x509.Certificate
+	expiry lb.Expiry
 }
 
 // NewExpiryMetrics registers and returns the metrics for Options.Expiry.
@@ -37,9 +36,9 @@ func NewExpiryMetrics(r prometheus.Registerer) *ExpiryMetrics {
 }
 
 // set publishes the dates of a certificate. An empty secret keeps the previous one.
-func (m *ExpiryMetrics) set(id lb.CertificateID, secret string, leaf *x509.Certificate) {
+func (m *ExpiryMetrics) set(id lb.CertificateID, secret string, expiry lb.Expiry) {
 	previous := m.published[id]
-	next := published{secret: cmp.Or(secret, previous.secret), leaf: leaf}
+	next := published{secret: cmp.Or(secret, previous.secret), expiry: expiry}
 	if next == previous {
 		return
 	}
@@ -48,8 +47,8 @@ func (m *ExpiryMetrics) set(id lb.CertificateID, secret string, leaf *x509.Certi
 	}
 
 	m.published[id] = next
-	m.expiry.WithLabelValues(string(id.Tenant), id.Name, next.secret).Set(float64(leaf.NotAfter.Unix()))
-	m.deadline.WithLabelValues(string(id.Tenant), id.Name, next.secret).Set(float64(lb.RenewalDeadline(leaf).Unix()))
+	m.expiry.WithLabelValues(string(id.Tenant), id.Name, next.secret).Set(float64(expiry.NotAfter.Unix()))
+	m.deadline.WithLabelValues(string(id.Tenant), id.Name, next.secret).Set(float64(expiry.RenewalDeadline.Unix()))
 }
 
 func (m *ExpiryMetrics) remove(id lb.CertificateID) {
