@@ -80,20 +80,23 @@ func ClientAuth(in *v1alpha1.ClientAuth) (*lb.ClientAuth, error) {
 // revocationLists returns the lists in a PEM text, without anything else. It checks only their outer
 // structure, because package x509 refuses version 1, which OpenSSL still writes.
 func revocationLists(text string) (string, error) {
+	const blockType = "X509 CRL"
+	lists, damaged := lb.DecodePEM(lb.SeparatePEMBlocks([]byte(text)), blockType)
+	if damaged > 0 { // Omitting the list could admit revoked clients.
+		return "", fmt.Errorf("revocation list %d is not valid PEM; replace it", damaged)
+	}
+
 	var out []byte
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "X509 CRL" {
-			continue
-		}
+	for _, der := range lists {
 		var list struct {
 			Content   asn1.RawValue
 			Algorithm pkix.AlgorithmIdentifier
 			Signature asn1.BitString
 		}
-		if _, err := asn1.Unmarshal(block.Bytes, &list); err != nil {
+		if _, err := asn1.Unmarshal(der, &list); err != nil {
 			return "", errors.New("a revocation list is invalid; replace it")
 		}
-		out = append(out, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})...)
 	}
 
 	if text != "" && len(out) == 0 {

@@ -92,21 +92,26 @@ func backendTLS(in *v1alpha1.BackendTLS) (*lb.BackendTLS, error) {
 	return out, nil
 }
 
-// CABundle returns the certificates in a PEM text, without anything else. The error completes a
-// sentence about the text.
+// CABundle returns the certificates in a PEM text, without anything else. The error completes a sentence about the
+// text. A block that is not valid PEM is omitted if others remain. That only reduces trust, whereas an error would
+// also refuse the peers of the other CAs.
 func CABundle(text string) (string, error) {
-	var out []byte
-	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
-			return "", fmt.Errorf("has an invalid certificate (%w); replace it", err)
-		}
-		out = append(out, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
+	const blockType = "CERTIFICATE"
+	certificates, damaged := lb.DecodePEM(lb.SeparatePEMBlocks([]byte(text)), blockType)
+	if len(certificates) == 0 && damaged > 0 {
+		return "", fmt.Errorf("is damaged (certificate %d is not valid PEM); replace it", damaged)
 	}
-	if len(out) == 0 {
+	if len(certificates) == 0 {
 		return "", errors.New("has no certificate in PEM format; add one")
+	}
+
+	var out []byte
+	for i, der := range certificates {
+		// Go verifies the certificates of authenticators, and Envoy all others. Each loads some that the other refuses.
+		if _, err := x509.ParseCertificate(der); err != nil && lb.CheckCertificateLayout(der) != nil {
+			return "", fmt.Errorf("has an invalid certificate (certificate %d: %w); replace it", i+1, err)
+		}
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})...)
 	}
 	return string(out), nil
 }
