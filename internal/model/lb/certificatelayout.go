@@ -17,9 +17,9 @@ type certificateLayout struct {
 		Version    int `asn1:"optional,explicit,default:0,tag:0"`
 		Serial     *big.Int
 		Algorithm  algorithmLayout
-		Issuer     []attributeSET
+		Issuer     []asn1.RawValue
 		Validity   struct{ NotBefore, NotAfter asn1.RawValue }
-		Subject    []attributeSET
+		Subject    []asn1.RawValue
 		PublicKey  publicKeyLayout
 		IssuerID   asn1.BitString    `asn1:"optional,tag:1"`
 		SubjectID  asn1.BitString    `asn1:"optional,tag:2"`
@@ -53,7 +53,7 @@ func CheckCertificateLayout(der []byte) error {
 	if _, err := asn1.Unmarshal(der, &layout); err != nil {
 		return errors.New("it does not have the structure of a certificate")
 	}
-	if known, err := asn1.Marshal(layout); err != nil || len(known) != len(der) {
+	if known, err := asn1.Marshal(layout); err != nil || !slices.Equal(known, der) {
 		return errors.New("it has data outside its fields")
 	}
 
@@ -85,8 +85,17 @@ func (a algorithmLayout) isValid() bool {
 	return isEmpty || decodesAs[asn1.ObjectIdentifier](p) || decodesAs[[]asn1.RawValue](p)
 }
 
-func isValidName(name []attributeSET) bool {
-	for _, attributes := range name {
+func isValidName(name []asn1.RawValue) bool {
+	for _, set := range name {
+		var attributes attributeSET
+		if _, err := asn1.Unmarshal(set.FullBytes, &attributes); err != nil {
+			return false
+		}
+		// Marshal sorts a set, so only the length is comparable.
+		if known, err := asn1.Marshal(attributes); err != nil || len(known) != len(set.FullBytes) {
+			return false
+		}
+
 		for _, attribute := range attributes {
 			if !isText(attribute.Value) {
 				return false

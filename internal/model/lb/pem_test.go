@@ -42,3 +42,12 @@ func TestParseCertificateKeepsChainsThatEnvoyServes(t *testing.T) {
 		}
 	}
 }
+
+func TestCertificateLayoutRefusesWrongLengthOfVersion(t *testing.T) {
+	signer, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	valid, _ := selfSigned(t, signer, x509.Certificate{DNSNames: []string{"a.test"}})
+	block, _ := pem.Decode(valid)
+
+	damaged := bytes.Replace(block.Bytes, []byte("\xa0\x03\x02\x01\x02"), []byte("\xa0\x07\x02\x01\x02"), 1)
+	expectError(t, "version", CheckCertificateLayout(damaged), "outside its fields")
+}
