@@ -165,7 +165,7 @@ groups:
     expr: min by (tenant, name, secret) (fairlead_proxy_certificate_renewal_deadline_timestamp_seconds) < time()
     for: 5m
     annotations:
-      summary: The certificate in Secret {{ $labels.secret }} of tenant {{ $labels.tenant }} expires soon or has expired
+      summary: The certificate in Secret {{ $labels.secret }} of {{ if $labels.tenant }}tenant {{ $labels.tenant }}{{ else }}the hub{{ end }} expires soon or has expired
       description: The proxies keep serving it, and clients refuse it once it has expired. Renew it, or check why its issuer has not. Run "kubectl fairlead status" to see the affected routes and the date.
   - alert: FairleadConntrackTableAlmostFull
     expr: fairlead_nftables_conntrack_entries / fairlead_nftables_conntrack_entries_max > 0.8
