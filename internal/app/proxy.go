@@ -139,7 +139,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	registry.MustRegister(dataplane.NewUsageCollector(dataplane.LimitersOf(dp, routes)), dataplane.NewBufferCollector(routes))
 	keys := certificates.New(certificates.Options{
 		Name: o.Name, Dir: o.HTTP.RuntimeDir, Hub: hub, Set: routes.SetCertificates, SetPasswords: routes.SetPasswords,
-		Logger: log, Expiry: certificates.NewExpiryMetrics(registry),
+		SetInvalidDefaults: routes.SetInvalidDefaults, Logger: log, Expiry: certificates.NewExpiryMetrics(registry),
 	})
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	trafficMonitor := monitor.New(monitor.Options{

@@ -77,7 +77,8 @@ const (
 	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
 	// create the Service or correct the Ingress.
 	ReasonInvalidBackend = "InvalidBackend"
-	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
+	// ReasonInvalidCertificate: a TLS Secret of the Ingress, or the default certificate that it uses, is
+	// missing or invalid; create or correct it.
 	ReasonInvalidCertificate = "InvalidCertificate"
 	// ReasonSecretNotAllowed: the agent may not read the Secrets of that namespace; add it to the agent's
 	// --secret-namespaces, or use the default certificate of the class.

@@ -58,7 +58,9 @@ func TestConclusionReflectsFailingTrafficOfRoute(t *testing.T) {
 	for reason, want := range map[string]string{
 		clusterv1.ReasonTargetsUnreachable: "Not served correctly;",
 		clusterv1.ReasonConnectionsFailing: "Served, but many connections fail;",
-		"NoCertificate":                    "Served.",
+		"NoCertificate":                    "Served. HTTPS has no valid certificate;",
+		"CertificateExpired":               "Served. HTTPS has no valid certificate;",
+		"CertificateExpiring":              "Served.\n",
 	} {
 		route := &v1alpha1.Route{}
 		route.Status.Conditions = []metav1.Condition{

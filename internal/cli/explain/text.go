@@ -1,10 +1,12 @@
 package explain
 
 import (
+	"cmp"
 	"io"
 	"unicode/utf8"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/output"
 )
 
@@ -63,6 +65,7 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	e.writeEvents(p)
 	words := conclusionFor(e.Kind)
 	connectionsFailing := e.stageWith(clusterv1.ReasonConnectionsFailing)
+	httpsFailing := cmp.Or(e.stageWith(v1alpha1.ReasonNoCertificate), e.stageWith(v1alpha1.ReasonCertificateExpired))
 	switch first := e.FirstFailure(); {
 	case first == nil && e.Degraded:
 		p.Line("%s, but a proxy has a fault; see the %q line above.", words.ok, e.stageWith(reasonProxyFault).Name)
@@ -72,6 +75,8 @@ func (e *Explanation) WriteText(w io.Writer) error {
 		p.Line("The status in the tenant cluster shows no failure. The hub was not checked.")
 	case first != nil && first.Name == requestsStageName:
 		p.Line("The result is incomplete; see the %q line above.", first.Name)
+	case first == nil && httpsFailing != nil:
+		p.Line("%s. HTTPS has no valid certificate; see the %q line above.", words.ok, httpsFailing.Name)
 	case first == nil:
 		p.Line("%s.", words.ok)
 	case first.Name == connectStage:

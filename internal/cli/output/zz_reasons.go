@@ -172,7 +172,7 @@ func reasonText(reason string) string {
 	case "InvalidBackend":
 		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
 	case "InvalidCertificate":
-		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
+		return "A TLS Secret of the Ingress, or the default certificate that it uses, is missing or invalid; create or correct it."
 	case "InvalidIngressClass":
 		return "The parameters of the IngressClass are missing, invalid or cannot be met, or exclude the namespace, so the Ingress serves no requests; correct the IngressClass or its IngressClassParameters."
 	case "LBMatchesConfig":

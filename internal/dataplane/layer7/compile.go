@@ -40,6 +40,8 @@ type compileInput struct {
 	config       *lb.Config
 	certificates map[lb.CertificateID]*Certificate
 	passwords    map[lb.CertificateID]*lb.Passwords
+	// invalidDefaults holds the cause for each default certificate whose Secret is invalid.
+	invalidDefaults map[lb.CertificateID]string
 	// These say which cached results are outdated, apart from those for changed Snapshots.
 	healthChanged, certificatesChanged bool
 }
@@ -135,7 +137,7 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 	}
 
 	problems = append(problems, closer.problems...)
-	problems = append(problems, missingCertificates(out, attached)...)
+	problems = append(problems, missingCertificates(out, attached, in.invalidDefaults)...)
 	problems = append(problems, tlsPolicyProblems(out, attached)...)
 	expiring, validUntil := expiryProblems(out, attached, time.Now())
 	problems = append(problems, expiring...)
@@ -150,8 +152,9 @@ func (c *compiler) compile(in compileInput) (*Config, []lb.Problem) {
 
 // missingCertificates returns one problem for each Route with a host that lacks the expected default
 // certificate. The hosts meant are those without a TLS Secret of their own. HTTPS fails for them if there is
-// no default certificate, or if it is for other names, and the problem tells the Route's owner so.
-func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachment) (problems []lb.Problem) {
+// no default certificate, or if it is for other names, and the problem tells the Route's owner so. It also reports
+// the default certificates in invalid, even while the previous version is in use.
+func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachment, invalid map[lb.CertificateID]string) []lb.Problem {
 	leafOf := func(id lb.CertificateID) *x509.Certificate {
 		if c := config.Certificates[id]; c != nil && c.Parsed != nil {
 			return c.Parsed.Leaf
@@ -159,13 +162,18 @@ func missingCertificates(config *Config, attached map[lb.FrontendID][]lb.Attachm
 		return nil
 	}
 
+	var problems []lb.Problem
 	reported := map[lb.ObjectRef]bool{}
 	for _, l := range config.Listeners {
 		if !l.TLS {
 			continue
 		}
 		for _, a := range attached[l.ID] {
-			if p := lb.MissingCertificate(a, l.Hosts, leafOf); p != nil && !reported[p.Object] {
+			p := invalidDefaultProblem(a, l.Hosts, invalid)
+			if p == nil {
+				p = lb.MissingCertificate(a, l.Hosts, leafOf)
+			}
+			if p != nil && !reported[p.Object] {
 				reported[p.Object] = true
 				problems = append(problems, *p)
 			}

@@ -65,6 +65,7 @@ type Dataplane struct {
 	mu                  sync.Mutex
 	certificates        map[lb.CertificateID]*Certificate
 	passwords           map[lb.CertificateID]*lb.Passwords
+	invalidDefaults     map[lb.CertificateID]string
 	certificatesChanged bool
 	// validUntil is when the problems of the last Apply become outdated, or zero.
 	validUntil time.Time
@@ -181,6 +182,7 @@ func (d *Dataplane) apply(ctx context.Context, next *lb.Config) (*Config, error)
 		config:              next,
 		certificates:        certificates,
 		passwords:           d.currentPasswords(),
+		invalidDefaults:     d.currentInvalidDefaults(),
 		healthChanged:       len(changes.Health) > 0,
 		certificatesChanged: certificatesChanged,
 	})

@@ -10,6 +10,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -40,6 +41,9 @@ type Options struct {
 	Hub       *watch.Client
 	// Set receives all certificates after each change.
 	Set func(map[lb.CertificateID]*layer7.Certificate)
+	// SetInvalidDefaults receives the cause for each default certificate whose Secret is invalid, after each change.
+	// No agent checks these Secrets, so only the proxies can report them.
+	SetInvalidDefaults func(map[lb.CertificateID]string)
 	// SetPasswords receives all password files after each change.
 	SetPasswords func(map[lb.CertificateID]*lb.Passwords)
 	Logger       *slog.Logger
@@ -64,6 +68,8 @@ type Source struct {
 	changed   chan struct{}
 	current   map[lb.CertificateID]*layer7.Certificate
 	passwords map[lb.CertificateID]*lb.Passwords
+	// invalidDefaults is what Options.SetInvalidDefaults received last.
+	invalidDefaults map[lb.CertificateID]string
 }
 
 // New returns a Source and passes the cached certificates to Options.Set. Call it before the hub
@@ -174,6 +180,7 @@ func (s *Source) update(pairs []pair, trusted bool) bool {
 // more recently issued one.
 func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 	next := map[lb.CertificateID]*layer7.Certificate{}
+	invalidDefaults := map[lb.CertificateID]string{}
 	if !trusted {
 		maps.Copy(next, s.current)
 	}
@@ -185,6 +192,9 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 		if c == nil || !bytes.Equal(c.ChainPEM, p.Chain) || !bytes.Equal(c.KeyPEM, p.Key) {
 			if parsed, err := lb.ParseCertificate(p.Chain, p.Key); err != nil {
 				s.o.Logger.Warn("ignoring an invalid certificate", "tenant", p.ID.Tenant, "name", p.ID.Name, "err", err)
+				if p.ID.IsDefault() {
+					invalidDefaults[p.ID] = fmt.Sprintf("the hub's Secret %s is invalid (%v)", p.Secret, err)
+				}
 			} else if trusted || c == nil || parsed.Leaf.NotBefore.After(c.Parsed.Leaf.NotBefore) {
 				c = &layer7.Certificate{ChainPEM: p.Chain, KeyPEM: p.Key, Parsed: parsed}
 			}
@@ -193,6 +203,11 @@ func (s *Source) updateCertificates(pairs []pair, trusted bool) bool {
 			next[p.ID] = c
 			s.o.Expiry.set(p.ID, p.Secret, c.Expiry())
 		}
+	}
+
+	if !maps.Equal(invalidDefaults, s.invalidDefaults) {
+		s.invalidDefaults = invalidDefaults
+		s.o.SetInvalidDefaults(invalidDefaults)
 	}
 	if maps.Equal(next, s.current) {
 		return false
