@@ -94,10 +94,9 @@ func backendTLS(in *v1alpha1.BackendTLS) (*lb.BackendTLS, error) {
 
 // CABundle returns the certificates in a PEM text, without anything else. The error completes a sentence about the
 // text. A block that is not valid PEM is omitted if others remain. That only reduces trust, whereas an error would
-// also refuse the peers of the other CAs.
+// also refuse the peers of the other CAs. CheckSkippedCA finds such a block.
 func CABundle(text string) (string, error) {
-	const blockType = "CERTIFICATE"
-	certificates, damaged := lb.DecodePEM(lb.SeparatePEMBlocks([]byte(text)), blockType)
+	certificates, damaged := decodeCABundle(text)
 	if len(certificates) == 0 && damaged > 0 {
 		return "", fmt.Errorf("is damaged (certificate %d is not valid PEM); replace it", damaged)
 	}
@@ -111,7 +110,21 @@ func CABundle(text string) (string, error) {
 		if _, err := x509.ParseCertificate(der); err != nil && lb.CheckCertificateLayout(der) != nil {
 			return "", fmt.Errorf("has an invalid certificate (certificate %d: %w); replace it", i+1, err)
 		}
-		out = append(out, pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})...)
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
 	return string(out), nil
+}
+
+// CheckSkippedCA returns a warning if CABundle accepts a text, but omits a damaged certificate. The warning completes a
+// sentence about the text.
+func CheckSkippedCA(text string) error {
+	certificates, damaged := decodeCABundle(text)
+	if damaged == 0 || len(certificates) == 0 {
+		return nil
+	}
+	return fmt.Errorf("is only partly used, because certificate %d is not valid PEM; replace or remove it", damaged)
+}
+
+func decodeCABundle(text string) (certificates [][]byte, firstDamaged int) {
+	return lb.DecodePEM(lb.SeparatePEMBlocks([]byte(text)), "CERTIFICATE")
 }

@@ -320,6 +320,23 @@ func TestRouteCopiesMultiClusterConsent(t *testing.T) {
 	})
 }
 
+func TestSkippedCAIsReported(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		ca := golden.Expand("$(ca)")
+		s.create(&v1.ConfigMap{Data: map[string]string{"ca.crt": ca + ca[:100]}}, "ca", `{}`)
+		policy := &gwv1.BackendTLSPolicy{}
+		s.create(policy, "web", `spec: {targetRefs: [{group: "", kind: Service, name: web}],
+  validation: {hostname: web.example.com, caCertificateRefs: [{group: "", kind: ConfigMap, name: ca}]}}`)
+
+		if got := s.servedRoute().Spec.Backends[0].TLS.CABundle; got != ca {
+			s.Errorf("got the bundle %q, want the intact certificate", got)
+		}
+		s.refresh(policy)
+		s.expectCondition(policy.Status.Ancestors[0].Conditions, "ResolvedRefs", "False/InvalidCACertificateRef", []string{"certificate 2"})
+	})
+}
+
 func TestCABundleIsLimitedToWhatTheHubAccepts(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)

@@ -143,13 +143,11 @@ func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindRe
 	for _, ref := range refs {
 		certificates, problem := m.caCertificates(from, ref, kindReason)
 		if len(bundle)+len(certificates) > v1alpha1.MaxCABundle {
+			certificates = ""
 			problem = problemf(gwv1.ListenerReasonInvalidCACertificateRef,
 				"ConfigMap %s makes the CA certificates larger than 64 KiB; remove some", targetKey(from, ref.Namespace, ref.Name))
 		}
-		if problem != nil {
-			first = firstProblem(first, problem)
-			continue
-		}
+		first = firstProblem(first, problem)
 		bundle += certificates
 	}
 	return bundle, first
@@ -157,7 +155,7 @@ func (m *model) caBundle(from client.Object, refs []gwv1.ObjectReference, kindRe
 
 // caCertificates returns the CA certificates in one ConfigMap, with which proxies verify a Gateway's clients or
 // a BackendTLSPolicy's backends. In "migrate check", a ConfigMap that was not read can be assumed valid, and
-// yields a placeholder.
+// yields a placeholder. A partly damaged bundle yields both its intact certificates and a problem.
 func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kindReason string) (string, *diagnostic.Problem) {
 	if ref.Group != "" || ref.Kind != kindConfigMap {
 		return "", problemf(kindReason, "the CA certificate %s is not a ConfigMap; refer to a ConfigMap with the key %s", ref.Name, caKey)
@@ -177,8 +175,11 @@ func (m *model) caCertificates(from client.Object, ref gwv1.ObjectReference, kin
 		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "ConfigMap %s does not exist; create it", to.key)
 	}
 	certificates, err := translate.CABundle(configMap.Data[caKey])
+	if err == nil {
+		err = translate.CheckSkippedCA(configMap.Data[caKey])
+	}
 	if err != nil {
-		return "", problemf(gwv1.ListenerReasonInvalidCACertificateRef, "%s in ConfigMap %s %v", caKey, to.key, err)
+		return certificates, problemf(gwv1.ListenerReasonInvalidCACertificateRef, "%s in ConfigMap %s %v", caKey, to.key, err)
 	}
 	return certificates, nil
 }

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -208,6 +209,28 @@ func TestBackendCAReachesHubWithoutPrivateKey(t *testing.T) {
 		if got := f.route(ing).Spec.Backends[0].TLS.CABundle; got != certificate {
 			f.Errorf("got %q, want only the certificate", got)
 		}
+	})
+}
+
+func TestSkippedCAIsReported(t *testing.T) {
+	ca := golden.Expand("$(ca)")
+	run(t, func(f *fixture) {
+		ing := newIngress("cart", "/")
+		ing.Annotations[nginx+"backend-protocol"] = "HTTPS"
+		ing.Annotations[nginx+"proxy-ssl-verify"] = "on"
+		ing.Annotations[nginx+"proxy-ssl-secret"] = "ca"
+		ing.Annotations[nginx+"proxy-ssl-name"] = shopHost
+		secret := &v1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "ca"},
+			Data:       map[string][]byte{"ca.crt": []byte(ca + ca[:100])},
+		}
+		f.create(newService("web", 80), secret, ing)
+		f.start()
+
+		if got := f.route(ing).Spec.Backends[0].TLS.CABundle; got != ca {
+			f.Errorf("got the bundle %q, want the intact certificate", got)
+		}
+		f.wantWarning(ing, feedback.ReasonInvalidCertificate, "certificate 2")
 	})
 }
 

@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 )
@@ -79,6 +81,11 @@ func (b *builder) readCASecret(ctx context.Context, p *ingressnginx.Prepared, an
 	}
 	if secret == nil {
 		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, which does not exist; create it with the key ca.crt", key.Name)
+		return nil, nil
+	}
+
+	if skipped := translate.CheckSkippedCA(string(secret.Data[routing.CAKey])); skipped != nil {
+		b.problems.Add(feedback.ReasonInvalidCertificate, "The key ca.crt of Secret %s %v", key.Name, skipped)
 	}
 	return secret, nil
 }
