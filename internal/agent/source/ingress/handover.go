@@ -37,13 +37,26 @@ func (b *builder) holdSharedHosts(ctx context.Context, a arbiter, desired *v1alp
 			return nil, err
 		}
 	}
-	if b.route == nil {
+	if b.route == nil || !b.isDeniedAnyHost() {
 		return desired, nil
+	}
+
+	// The aliases of a denied host are lost with it.
+	kept := sets.New[string]()
+	if desired != nil {
+		kept.Insert(hostsOfSpec(&desired.Spec)...)
+	}
+	isExcluded := func(key syncer.Key, host string) (bool, error) {
+		allowed, err := a.mayUse(ctx, key.Namespace, host)
+		return err == nil && !allowed, err
 	}
 
 	for _, host := range b.route.Spec.VirtualHosts {
 		for _, name := range routespec.Hostnames(host) {
-			holds, err := b.outlastsOtherGuests(ctx, a, name)
+			if kept.Has(name) {
+				continue
+			}
+			holds, err := b.outlastsOthers(ctx, a, name, isExcluded)
 			if err != nil {
 				return nil, err
 			}
@@ -59,6 +72,15 @@ func (b *builder) holdSharedHosts(ctx context.Context, a arbiter, desired *v1alp
 		}
 	}
 	return desired, nil
+}
+
+func (b *builder) isDeniedAnyHost() bool {
+	for _, v := range b.verdicts {
+		if !v.allowed {
+			return true
+		}
+	}
+	return false
 }
 
 // holdGainedHosts replaces the elements of hosts that wait for other Ingresses.
@@ -238,17 +260,6 @@ func (b *builder) outlastsOthers(ctx context.Context, a arbiter, host string, le
 		}
 	}
 	return false, nil
-}
-
-// outlastsOtherGuests reports whether the Ingress loses a host on which another excluded guest still serves requests.
-func (b *builder) outlastsOtherGuests(ctx context.Context, a arbiter, host string) (bool, error) {
-	if v, known := b.verdicts[host]; !known || v.allowed {
-		return false, nil
-	}
-	return b.outlastsOthers(ctx, a, host, func(key syncer.Key, host string) (bool, error) {
-		allowed, err := a.mayUse(ctx, key.Namespace, host)
-		return err == nil && !allowed, err
-	})
 }
 
 // holdPreviousAddress returns desired, which may be nil. But if the Ingress restricts access, and leaves its address

@@ -309,7 +309,8 @@ func (w *world) check(e edit) {
 
 	// The manager may not have seen any of the writes yet.
 	w.admitted = admittedBefore
-	for _, routes := range w.intermediateStates(routesBefore, !e.changesConsent) {
+	changesConsent := e.changesConsent || w.owner == nil // Any Ingress of its namespace then decides about the guests.
+	for _, routes := range w.intermediateStates(routesBefore, !changesConsent) {
 		for r, rule := range w.serve(routes).open {
 			if before.isRestricted(r) && after.isRestricted(r) {
 				w.Fatalf("%v is restricted before and after the edit, but %s of %s serves it in between", r, rule.Path, rule.Route)
@@ -328,7 +329,7 @@ func (w *world) check(e edit) {
 		freesBudget = freesBudget || !after.incomplete[name]
 	}
 	for r := range after.open {
-		if (e.isInvalid || isOverBudget) && !freesBudget && before.isRestricted(r) {
+		if (e.isInvalid || isOverBudget) && !freesBudget && w.owner != nil && before.isRestricted(r) {
 			w.Fatalf("an invalid or rejected Ingress has opened %v", r)
 		}
 	}
@@ -443,13 +444,25 @@ func (w *world) serve(routes map[string]*v1alpha1.Route) *served {
 	hosts := lb.MergeHosts(attached, lb.HTTPPort{Number: 80, HasCertificate: func(lb.CertificateID) bool { return false }})
 	paths := []string{"/", "/other", "/app", "/app/", "/app/secret", "/apple", "/api", "/api/v", "/api/v1", "/api/version", "/api/admin", "/api/admin/users"}
 	for _, name := range []string{shopHost, aliasHost} {
-		if host := lb.FindHost(hosts, name); host != nil {
-			for _, path := range paths {
-				s.evaluate(host, request{name, path})
-			}
+		host := lb.FindHost(hosts, name)
+		if host == nil || s.isClosedByBudget(host) {
+			continue
+		}
+		for _, path := range paths {
+			s.evaluate(host, request{name, path})
 		}
 	}
 	return s
+}
+
+// isClosedByBudget reports whether a host refuses all requests because more precise refusals do not fit. That includes
+// the requests which no Ingress restricts, so they may open when the budget allows it.
+func (s *served) isClosedByBudget(host *lb.Host) bool {
+	if !lb.RefusesHost(host.Rules) {
+		return false
+	}
+	route := host.Rules[0].Route
+	return s.rejected[route] || s.incomplete[route]
 }
 
 // evaluate ignores the host's guards, which only refuse further requests.
