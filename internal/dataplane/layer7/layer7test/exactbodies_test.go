@@ -26,7 +26,9 @@ import (
 
 const (
 	exchangeHeader = "X-Exchange"
-	errorPageText  = "the error page"
+	// disturbedHeader marks the exchanges that may fail.
+	disturbedHeader = "x-disturbed"
+	errorPageText   = "the error page"
 	// hangTime is how long an exchange may take. Most take milliseconds.
 	hangTime = 20 * time.Second
 )
@@ -78,6 +80,19 @@ type featureHost struct {
 
 func (h *featureHost) has(feature string) bool { return slices.Contains(h.features, feature) }
 
+// rules gives disturbed exchanges an HTTP/2 backend of their own. Go's server closes the whole connection if trailers
+// arrive for a stream that it has reset, which would also fail the undisturbed exchanges on that connection.
+func (h *featureHost) rules() []*lb.Rule {
+	if !h.has("HTTP/2 backend") {
+		return []*lb.Rule{h.rule}
+	}
+
+	disturbed := *h.rule
+	disturbed.Headers = []lb.HeaderMatch{{Name: disturbedHeader, Value: "true"}}
+	disturbed.Backend = backendID("disturbed-http2")
+	return []*lb.Rule{&disturbed, h.rule}
+}
+
 func newBodyTest(e *env, seed uint64, hosts int) *bodyTest {
 	b := &bodyTest{env: e, random: rand.New(rand.NewPCG(seed, 0)), data: make([]byte, 6<<20)}
 	for i := range b.data {
@@ -86,6 +101,7 @@ func newBodyTest(e *env, seed uint64, hosts int) *bodyTest {
 
 	b.startServer("http1", lb.Backend{RuleRetries: true}, b.serveExchange)
 	b.startServer("http2", lb.Backend{RuleRetries: true, HTTP2: true}, b.serveExchange)
+	b.startServer("disturbed-http2", lb.Backend{RuleRetries: true, HTTP2: true}, b.serveExchange)
 	b.startServer("mirror", lb.Backend{}, b.recordCopy)
 	b.startServer("authenticator", lb.Backend{}, answerEmpty)
 	b.startServer("body-authenticator", lb.Backend{}, b.recordCopy)
@@ -95,7 +111,7 @@ func newBodyTest(e *env, seed uint64, hosts int) *bodyTest {
 	for i := range hosts {
 		h := b.randomHost(fmt.Sprintf("h%d.test", i))
 		b.hosts = append(b.hosts, h)
-		all = append(all, e.host(h.name, h.rule))
+		all = append(all, e.host(h.name, h.rules()...))
 	}
 	e.apply(all...)
 	return b
@@ -399,6 +415,7 @@ func (b *bodyTest) runClient(queue <-chan *bodyExchange) {
 func (x *bodyExchange) newRequest(ctx context.Context) *http.Request {
 	r, _ := http.NewRequestWithContext(ctx, x.method, "https://"+x.host.name+"/", x.request.reader())
 	r.Header.Set(exchangeHeader, fmt.Sprint(x.number))
+	r.Header.Set(disturbedHeader, fmt.Sprint(x.isDisturbed()))
 	r.Header.Set("Accept-Encoding", "gzip")
 	r.Header.Set("X-Envoy-Max-Retries", "9")
 	r.ContentLength = -1
