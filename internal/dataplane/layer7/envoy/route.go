@@ -80,8 +80,8 @@ func parseRouteName(name string) lb.ObjectRef {
 }
 
 // encodeRule returns the Envoy routes for a rule, as an encoded VirtualHost message. It chooses the action (redirect,
-// forward, or status 503 without a backend), and lets each of ruleFeatures add its settings. CORS and upgrades can
-// need further routes, which go first.
+// forward, or status 503 without a backend), and lets each of ruleFeatures add its settings. CORS, upgrades and
+// gRPC-Web can need further routes, which go first.
 func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	route := &routev3.Route{
 		Name:  routeName(rule.Tenant, rule.Route),
@@ -105,6 +105,10 @@ func encodeRule(h *lb.Host, rule *lb.Rule) []byte {
 	if rule.HTTP1Upgrades && route.GetRoute() != nil {
 		routes = append(routes, upgradeRoute(route, rule))
 		matchUpgrades(route, false)
+	}
+	if rule.GRPCWeb && route.GetRoute() != nil {
+		routes = append(routes, grpcWebTextRoute(route))
+		matchGRPCWebText(route, false)
 	}
 
 	host := &routev3.VirtualHost{}

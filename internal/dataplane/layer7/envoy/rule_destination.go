@@ -43,6 +43,7 @@ func upgradeRoute(original *routev3.Route, rule *lb.Rule) *routev3.Route {
 	route := proto.CloneOf(original)
 	matchUpgrades(route, true)
 	removeCompression(route)
+	delete(route.TypedPerFilterConfig, grpcWebFilter.name) // Only grpcWebTextRoute is safe for text.
 
 	action := route.GetRoute()
 	if len(rule.Split) == 0 {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -152,6 +153,9 @@ func (b *bodyTest) randomHost(name string) *featureHost {
 	}
 
 	add("HTTP/2 backend", 4, func(r *lb.Rule) { r.Backend = backendID("http2") })
+	if h.has("HTTP/2 backend") {
+		add("gRPC-Web", 2, func(r *lb.Rule) { r.GRPCWeb = true })
+	}
 	add("limit", 2, func(r *lb.Rule) { r.MaxBodyBytes = pick[int64](b.random, 100<<10, 1<<20, 2<<20, 4<<20) })
 	if !h.has("HTTP/2 backend") && lb.CanBuffer(h.rule.MaxBodyBytes) {
 		add("buffer", 1, func(r *lb.Rule) { r.BufferBody = true })
@@ -271,6 +275,8 @@ type bodyExchange struct {
 	request, response message
 	status            int
 	fault             backendFault
+	// grpcWeb is the content type of a gRPC-Web call, or empty.
+	grpcWeb string
 
 	mu       sync.Mutex
 	attempts int
@@ -280,8 +286,10 @@ type bodyExchange struct {
 }
 
 func (x *bodyExchange) String() string {
-	return fmt.Sprintf("exchange %d: %s with %q and limit %d, HTTP/2 %t, Expect %t, request %v, backend fault %q, status %d, response %v",
-		x.number, x.method, x.host.features, x.host.rule.MaxBodyBytes, x.http2, x.expects, x.request, x.fault, x.status, x.response)
+	return fmt.Sprintf("exchange %d: %s with %q and limit %d, HTTP/2 %t, Expect %t, gRPC-Web %q, request %v, "+
+		"backend fault %q, status %d, response %v",
+		x.number, x.method, x.host.features, x.host.rule.MaxBodyBytes, x.http2, x.expects, x.grpcWeb, x.request,
+		x.fault, x.status, x.response)
 }
 
 func (b *bodyTest) randomExchange(number int) *bodyExchange {
@@ -297,6 +305,9 @@ func (b *bodyTest) randomExchange(number int) *bodyExchange {
 	}
 	if b.oneIn(4) {
 		x.fault = pick(b.random, answersEarly, resetsEarly, resetsLate, asksForRetry, asksForRetryNow)
+	}
+	if x.host.has("gRPC-Web") && !b.oneIn(4) {
+		b.makeGRPCWebCall(x)
 	}
 	return x
 }
@@ -367,6 +378,11 @@ func (b *bodyTest) serveExchange(w http.ResponseWriter, r *http.Request) {
 }
 
 func (x *bodyExchange) respond(w http.ResponseWriter) {
+	if x.grpcWeb != "" {
+		x.respondWithGRPC(w)
+		return
+	}
+
 	m := x.response
 	w.Header().Set(exchangeHeader, fmt.Sprint(x.number))
 	w.Header().Set("Content-Type", "text/plain")
@@ -413,19 +429,28 @@ func (b *bodyTest) runClient(queue <-chan *bodyExchange) {
 }
 
 func (x *bodyExchange) newRequest(ctx context.Context) *http.Request {
-	r, _ := http.NewRequestWithContext(ctx, x.method, "https://"+x.host.name+"/", x.request.reader())
+	sent := x.request
+	if x.grpcWeb == grpcWebText {
+		sent.body = base64.StdEncoding.AppendEncode(nil, sent.body)
+	}
+
+	r, _ := http.NewRequestWithContext(ctx, x.method, "https://"+x.host.name+"/", sent.reader())
 	r.Header.Set(exchangeHeader, fmt.Sprint(x.number))
 	r.Header.Set(disturbedHeader, fmt.Sprint(x.isDisturbed()))
 	r.Header.Set("Accept-Encoding", "gzip")
 	r.Header.Set("X-Envoy-Max-Retries", "9")
 	r.ContentLength = -1
 	if x.request.hasLength {
-		r.ContentLength = int64(len(x.request.body))
+		r.ContentLength = int64(len(sent.body))
 	}
 	if r.ContentLength == 0 {
 		r.Body = http.NoBody // Go's client would then announce a trailer, and never send it.
 	} else if x.request.hasTrailer {
 		r.Trailer = http.Header{"X-Sum": {"1"}}
+	}
+	if x.grpcWeb != "" {
+		r.Header.Set("Content-Type", x.grpcWeb)
+		r.Header.Set("Accept", x.grpcWeb)
 	}
 	if x.expects {
 		r.Header.Set("Expect", "100-continue")
@@ -448,6 +473,9 @@ func (x *bodyExchange) run(ctx context.Context, client *http.Transport) error {
 	}
 
 	isFromBackend := response != nil && response.Header.Get(exchangeHeader) == fmt.Sprint(x.number)
+	if isFromBackend && x.grpcWeb != "" {
+		got, err = x.decodeGRPCWeb(got, err)
+	}
 	wantsPage := x.host.has("error pages") && x.status == http.StatusNotFound
 	switch {
 	case isFromBackend && response.StatusCode != x.status:
