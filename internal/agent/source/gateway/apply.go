@@ -20,7 +20,8 @@ import (
 // out before all of those were attempted, the rest waits for the next pass.
 func (p *reconcilePass) apply(ctx context.Context, write func(*reconcilePass, context.Context, syncer.Change)) {
 	dependencies := p.dependencyChanges()
-	changes := slices.Concat(p.obsoleteRouteChanges(), p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), p.routeChanges())
+	routeChanges := p.orderRouteChanges(slices.Concat(p.obsoleteRouteChanges(), p.routeChanges()))
+	changes := slices.Concat(p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), routeChanges)
 
 	needed := sets.New[objectID]()
 	for _, change := range slices.Concat(dependencies, changes) {

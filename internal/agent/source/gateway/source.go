@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -43,6 +44,9 @@ type source struct {
 	modelNumber   int
 	agenda        agenda
 	postponements postponements
+	transitions   transitions
+	// waiting holds the Routes whose transitions wait for those of others.
+	waiting sets.Set[objectID]
 	// previousServices holds the Services of the previous pass's model.
 	previousServices map[syncer.Key]*usedService
 	// unusedSince holds the time since which each certificate, TargetGroup or companion is unused, by subject.
@@ -61,6 +65,8 @@ func NewSource(env *syncer.Env) syncer.Source {
 		resolver:      routing.NewResolver(env, writer),
 		agenda:        agenda{followUps: map[reference]followUp{}},
 		postponements: postponements{},
+		transitions:   transitions{},
+		waiting:       sets.New[objectID](),
 		unusedSince:   map[reference]map[types.UID]time.Time{},
 	}
 }

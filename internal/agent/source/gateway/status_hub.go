@@ -66,10 +66,8 @@ func (p *reconcilePass) writeProblem(desired, current client.Object) *diagnostic
 	if syncer.Matches(current, desired) {
 		return nil
 	}
-	if problem := p.retries.Problem(idOf(desired)); problem != nil {
-		return problem
-	}
-	return waitingForHub()
+	id := idOf(desired)
+	return firstProblem(p.retries.Problem(id), p.waitingProblem(id), waitingForHub())
 }
 
 // conditionProblem converts a condition of a hub object to a problem for the status of a Gateway or route, or

@@ -1,0 +1,108 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// transitions holds the changes to Routes that close or open requests, until the cache shows them. It outlives a
+// pass, because a Route must also wait for a failing one that its pass does not process.
+type transitions map[objectID]*routespec.Transition
+
+// orderRouteChanges returns the changes that are safe now. A Route that could open requests gets an interim version
+// until the hub has the changes of the other Routes that close those requests.
+func (p *reconcilePass) orderRouteChanges(changes []syncer.Change) (safe []syncer.Change) {
+	p.recordTransitions(changes)
+	closing := slices.DeleteFunc(slices.Collect(maps.Values(p.transitions)), func(t *routespec.Transition) bool { return !t.Closes() })
+	mustWait := func(t *routespec.Transition) bool { return slices.ContainsFunc(closing, t.WaitsFor) }
+
+	for id := range p.waiting {
+		switch t := p.transitions[id]; {
+		case t == nil || p.model.affected.Has(id.subject):
+			p.waiting.Delete(id)
+		case !mustWait(t):
+			p.about(id.subject).outcome.leaveToNextPass()
+		}
+	}
+
+	for _, change := range changes {
+		id := changeID(change)
+		t := p.transitions[id]
+		if t == nil || !mustWait(t) {
+			safe = append(safe, change)
+			continue
+		}
+
+		p.waiting.Insert(id)
+		p.about(id.subject).outcome.requeue(syncer.ReportDelay) // See waitingProblem.
+		if interim, needed := p.interimChange(change, t); needed {
+			safe = append(safe, interim)
+		}
+	}
+	return safe
+}
+
+// recordTransitions replaces the transitions of the subjects of this pass.
+func (p *reconcilePass) recordTransitions(changes []syncer.Change) {
+	maps.DeleteFunc(p.transitions, func(id objectID, _ *routespec.Transition) bool {
+		isGone := p.model.routes[id.subject] == nil && len(p.model.hub.bySubject[id.subject]) == 0
+		return isGone || p.model.affected.Has(id.subject)
+	})
+
+	for _, change := range changes {
+		current, _ := change.Current.(*v1alpha1.Route)
+		next, _ := change.Desired.(*v1alpha1.Route)
+		if next != nil && syncer.Matches(current, next) {
+			continue
+		}
+		if t := routespec.NewTransition(current, next); t.Closes() || t.Opens() {
+			p.transitions[changeID(change)] = t
+		}
+	}
+}
+
+// interimChange returns what to write instead of a change that must wait. needed is false if the Route can stay as
+// it is.
+func (p *reconcilePass) interimChange(change syncer.Change, t *routespec.Transition) (_ syncer.Change, needed bool) {
+	current, _ := change.Current.(*v1alpha1.Route)
+	next, _ := change.Desired.(*v1alpha1.Route)
+	interim := &v1alpha1.Route{Spec: *t.Interim()}
+
+	switch {
+	case len(interim.Spec.VirtualHosts) == 0 && len(interim.Spec.Listeners) == 0:
+		return syncer.Change{Current: current}, current != nil
+	case next != nil:
+		interim.ObjectMeta = next.ObjectMeta
+		p.desired.origins[interim] = p.desired.origins[next]
+	case t.Closes():
+		interim.ObjectMeta = metav1.ObjectMeta{Name: current.Name, Annotations: current.Annotations}
+		if parent := p.model.hub.loadBalancers[current.Spec.LoadBalancer]; parent != nil {
+			p.desired.allow(interim, syncer.OriginOf(parent))
+		}
+	default:
+		return syncer.Change{}, false
+	}
+	return syncer.Change{Desired: interim, Current: current}, true
+}
+
+// waitingProblem returns a problem if a Route waits for another one whose write keeps failing, and otherwise nil. It
+// does not name the other route, which can be in any namespace.
+func (p *reconcilePass) waitingProblem(id objectID) *diagnostic.Problem {
+	if !p.waiting.Has(id) {
+		return nil
+	}
+
+	for otherID, other := range p.transitions {
+		if p.transitions[id].WaitsFor(other) && p.retries.Problem(otherID) != nil {
+			return problemf(syncer.ReasonRejectedByHub, "the last change is incomplete, because it could open restricted requests "+
+				"until the hub accepts the change to another route or listener; check the status of the Gateway and its other routes")
+		}
+	}
+	return nil
+}
