@@ -86,7 +86,7 @@ func TestEnvoyRetriesAllGRPCCallsButThoseInText(t *testing.T) {
 
 	for contentType, want := range map[string]int64{"": 2, "application/grpc": 2, grpcWebBinary: 2, grpcWebText: 1} {
 		attempts.Store(0)
-		request := e.request(http.MethodPost, "https://a.test/", strings.NewReader("AAAAAAA="))
+		request := e.request(http.MethodPost, "https://a.test/grpc", strings.NewReader("AAAAAAA="))
 		if contentType != "" {
 			request.Header.Set("Content-Type", contentType)
 		}
