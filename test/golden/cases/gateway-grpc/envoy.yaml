@@ -734,15 +734,6 @@ virtual_hosts:
           regex: //+
         substitution: /
       response_code: TEMPORARY_REDIRECT
-    typed_per_filter_config:
-      grpc-web:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      merge-slashes:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
-        check_settings:
-          context_extensions:
-            merge-slashes: "true"
   - match:
       headers:
       - name: upgrade
@@ -756,12 +747,35 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      path: /shop.Cart/Add
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       path: /shop.Cart/Add
@@ -791,12 +805,36 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      safe_regex:
+        regex: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       safe_regex:
@@ -829,12 +867,38 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      - name: version
+        string_match:
+          exact: "2"
+      path_separated_prefix: /shop.Search
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       - name: version
@@ -873,12 +937,37 @@ virtual_hosts:
           weight: 1
         - name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      path_separated_prefix: /shop.Half
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+          weight: 1
+        - name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
+          weight: 1
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       path_separated_prefix: /shop.Half
@@ -920,12 +1009,36 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      safe_regex:
+        regex: /.+/Check
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       safe_regex:
@@ -959,12 +1072,39 @@ virtual_hosts:
           response_headers_to_remove:
           - server
           weight: 1
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      prefix: /
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+          weight: 3
+        - name: http/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
+          response_headers_to_remove:
+          - server
+          weight: 1
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       prefix: /
