@@ -615,7 +615,7 @@ var differenceTable = []Difference{
 		Section:  "requests",
 		Title:    "An upgrade request with a body",
 		Nginx:    "forwards the body at once",
-		Fairlead: "forwards it after status 101, so a backend that ignores the upgrade waits for it, or takes a chunked one as empty",
+		Fairlead: "answers with status 400, unless the upgrade is to HTTP/2 or TLS",
 		Reason:   "the body could be a second request that bypasses all rules",
 	},
 	{

@@ -155,7 +155,7 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 		StatPrefix:     statPrefix,
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},
 		HttpFilters:    httpFilterChain(l.source),
-		UpgradeConfigs: []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: "websocket"}},
+		UpgradeConfigs: allowedUpgrades(),
 
 		// The route table sets X-Forwarded-For.
 		UseRemoteAddress:           wrapperspb.Bool(true),
@@ -185,7 +185,7 @@ func (l *listener) connectionManager(table, statPrefix string, extensions ...*co
 	hcm.HttpProtocolOptions.IgnoreHttp_11Upgrade = ignoredUpgrades()
 	hcm.PreserveExternalRequestId = true
 	hcm.StripTrailingHostDot = true
-	hcm.LocalReplyConfig = reportBadGateway()
+	hcm.LocalReplyConfig = &hcmv3.LocalReplyConfig{Mappers: []*hcmv3.ResponseMapper{reportBadGateway(), reportUpgradeWithBody()}}
 	hcm.EarlyHeaderMutationExtensions = append(hcm.EarlyHeaderMutationExtensions, extensions...)
 	l.reporting.apply(hcm)
 	if l.reporting.counters && l.canShareRedirects() {

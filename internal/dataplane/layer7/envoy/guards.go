@@ -2,7 +2,6 @@ package envoy
 
 import (
 	"cmp"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -30,7 +29,7 @@ func encodeStep(h *lb.Host, step lb.Step) []byte {
 		}
 		return refuse(h, &guard, step.Guard.Status(), layer7.GuardReason(step.Guard))
 	}
-	return slices.Concat(redirectToSlash(h, step.Rule), refuseLargeUpgrades(h, step.Rule), encodeRule(h, step.Rule))
+	return slices.Concat(redirectToSlash(h, step.Rule), encodeRule(h, step.Rule))
 }
 
 // redirectToSlash returns a VirtualHost message that redirects /app to /app/ if the rule's path was written
@@ -58,41 +57,16 @@ func redirectToSlash(h *lb.Host, rule *lb.Rule) []byte {
 	}}})
 }
 
-// refuse returns a VirtualHost message with a route that answers the requests of a rule with a status, if
-// they also meet the conditions.
-func refuse(h *lb.Host, rule *lb.Rule, status int, reason string, conditions ...*routev3.HeaderMatcher) []byte {
+// refuse returns a VirtualHost message with a route that answers the requests of a rule with a status.
+func refuse(h *lb.Host, rule *lb.Rule, status int, reason string) []byte {
 	route := &routev3.Route{
 		Name:     cmp.Or(routeName(rule.Tenant, rule.Route), primaryRouteName(h)),
-		Match:    &routev3.RouteMatch{Headers: append(conditions, hostConditions(h)...)},
+		Match:    &routev3.RouteMatch{Headers: hostConditions(h)},
 		Action:   directResponse(uint32(status)),
 		Metadata: reasonMetadata(reason),
 	}
 	applyMatch(route, rule)
 	return encode(&routev3.VirtualHost{Routes: []*routev3.Route{route}})
-}
-
-// refuseLargeUpgrades applies a body size limit to upgrades, which skip bodyLimitFilter. A backend that
-// ignores the upgrade reads a body only if Content-Length announces it, because Envoy removes
-// Transfer-Encoding.
-func refuseLargeUpgrades(h *lb.Host, rule *lb.Rule) []byte {
-	if rule.MaxBodyBytes <= 0 || rule.MaxBodyBytes == math.MaxInt64 || rule.RedirectToHTTPS {
-		return nil
-	}
-	isUpgrade := &routev3.HeaderMatcher{
-		Name:                 "upgrade",
-		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
-	}
-	// The range is the allowed one, so that a length that Envoy cannot parse is refused too.
-	isTooLarge := &routev3.HeaderMatcher{
-		Name:                 "content-length",
-		HeaderMatchSpecifier: &routev3.HeaderMatcher_RangeMatch{RangeMatch: &typev3.Int64Range{End: rule.MaxBodyBytes + 1}},
-		InvertMatch:          true,
-	}
-	hasLength := &routev3.HeaderMatcher{
-		Name:                 "content-length",
-		HeaderMatchSpecifier: &routev3.HeaderMatcher_PresentMatch{PresentMatch: true},
-	}
-	return refuse(h, rule, http.StatusRequestEntityTooLarge, layer7.ReasonBodyTooLarge, isUpgrade, hasLength, isTooLarge)
 }
 
 // refusalDetails are the response code details of a request that a refusal answers.

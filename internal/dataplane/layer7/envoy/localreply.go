@@ -10,11 +10,11 @@ import (
 
 // reportBadGateway answers with status 502 instead of 503 if the connection to a backend fails (UF), ends
 // (UC) or is reset (UR). Status 503 remains for backends without endpoints, and for quotas.
-func reportBadGateway() *hcmv3.LocalReplyConfig {
-	return &hcmv3.LocalReplyConfig{Mappers: []*hcmv3.ResponseMapper{{
+func reportBadGateway() *hcmv3.ResponseMapper {
+	return &hcmv3.ResponseMapper{
 		Filter:     hasAnyFlag("UF", "UC", "UR"),
 		StatusCode: wrapperspb.UInt32(http.StatusBadGateway),
-	}}}
+	}
 }
 
 func hasAnyFlag(flags ...string) *accesslogv3.AccessLogFilter {

@@ -47,6 +47,7 @@ var reasonsByDetails = map[string]string{
 	"ext_authz_invalid": layer7.ReasonAuthenticatorFailed,
 	"cors_response":     layer7.ReasonPreflight,
 	"internal_redirect": layer7.ReasonErrorPage,
+	"upgrade_failed":    layer7.ReasonInvalidRequest,
 	"overload":          layer7.ReasonOverload,
 	clientLimitDetails:  layer7.ReasonClientLimit,
 	tenantLimitDetails:  layer7.ReasonTenantLimit,

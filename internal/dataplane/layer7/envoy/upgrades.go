@@ -1,17 +1,31 @@
 package envoy
 
 import (
+	"net/http"
 	"strings"
 
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	earlymutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/early_header_mutation/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 // Envoy refuses upgrades to protocols that its configuration does not name. Every upgrade therefore
 // passes through the filters as a WebSocket, and gets its own name back before it is forwarded.
+//
+// Envoy holds back the body of an upgrade until status 101, and drops its Transfer-Encoding. A backend that
+// ignores the upgrade would wait forever, or read an empty body. The temporary name therefore ends with the
+// header that announces a body, so that Envoy refuses such a request and closes the connection.
+
+const (
+	upgradeName = "websocket"
+	// emptyUpgradeName is the name of an upgrade with "Content-Length: 0", as kubectl sends it.
+	emptyUpgradeName = upgradeName + "0"
+)
 
 // upgradeCopyHeader holds the client's Upgrade header in the meantime.
 const upgradeCopyHeader = "x-fairlead-upgrade"
@@ -21,13 +35,32 @@ func disguiseUpgrades() *corev3.TypedExtensionConfig {
 	return earlyMutation("upgrades",
 		&mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: upgradeCopyHeader}},
 		headerMutation(setHeader(upgradeCopyHeader, "%REQ(UPGRADE)%")),
-		headerMutation(replaceHeader("upgrade", "websocket")))
+		headerMutation(replaceHeader("upgrade", upgradeName+"%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%")))
+}
+
+// allowedUpgrades returns the names that disguiseUpgrades gives to upgrades without a body.
+func allowedUpgrades() []*hcmv3.HttpConnectionManager_UpgradeConfig {
+	return []*hcmv3.HttpConnectionManager_UpgradeConfig{{UpgradeType: upgradeName}, {UpgradeType: emptyUpgradeName}}
+}
+
+// reportUpgradeWithBody answers a refused upgrade with status 400. Envoy's 403 would suggest an access restriction.
+func reportUpgradeWithBody() *hcmv3.ResponseMapper {
+	filters := []*accesslogv3.AccessLogFilter{statusFilter(accesslogv3.ComparisonFilter_EQ, http.StatusForbidden)}
+	for _, allowed := range allowedUpgrades() {
+		hasOtherName := headerMatcher("upgrade", exactMatcher(allowed.UpgradeType))
+		hasOtherName.InvertMatch = true // A missing header still does not match.
+		filters = append(filters, &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_HeaderFilter{
+			HeaderFilter: &accesslogv3.HeaderFilter{Header: hasOtherName},
+		}})
+	}
+	return &hcmv3.ResponseMapper{Filter: allOf(filters...), StatusCode: wrapperspb.UInt32(http.StatusBadRequest)}
 }
 
 // isUpgrade selects the upgrades for httpFilter.skipIf. A separate list of filters for them would add 8 KiB to every
 // filter chain. Envoy removes the Upgrade header from all other requests.
 func isUpgrade() *xdsmatcherv3.Matcher_MatcherList_Predicate {
-	return inputEquals(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "upgrade"}, "websocket")
+	hasName := &xdsmatcherv3.StringMatcher{MatchPattern: &xdsmatcherv3.StringMatcher_Prefix{Prefix: upgradeName}}
+	return inputMatches(&matcherv3.HttpRequestHeaderMatchInput{HeaderName: "upgrade"}, hasName)
 }
 
 // restoreUpgrade undoes disguiseUpgrades.

@@ -131,3 +131,51 @@ func TestEnvoyTranslatesGRPCWeb(t *testing.T) {
 		e.equal("the answer to a native call", call("application/grpc").body, message)
 	}
 }
+
+func TestEnvoyRefusesUpgradesWithABody(t *testing.T) {
+	e := newEnvoyEnv(t, 234)
+	bodies := make(chan string, 100)
+	rule := e.all("web", bufferedUpTo(1000))
+	rule.Backend = e.serveBackend(backendID("recorder"), func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		bodies <- string(body)
+	})
+	unlimited := e.all("web", func(r *lb.Rule) { r.Backend = rule.Backend })
+	e.apply(e.host("limited.test", rule), e.host("unlimited.test", unlimited))
+
+	const (
+		hidden  = "GET /hidden HTTP/1.1\r\nHost: unlimited.test\r\n\r\n"
+		chunked = "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
+		sized   = "Content-Length: 3\r\n\r\nabc"
+	)
+	for _, test := range []struct {
+		protocol, rest string
+		wantStatus     int
+		wantBody       string
+	}{
+		{"foo", chunked, http.StatusBadRequest, ""},
+		{"foo", sized, http.StatusBadRequest, ""},
+		{"websocket", chunked + hidden, http.StatusBadRequest, ""},
+		{"websocket0", chunked, http.StatusBadRequest, ""},
+		{"websocket", fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(hidden), hidden), http.StatusBadRequest, ""},
+		{"SPDY/3.1", "Content-Length: 0\r\n\r\n", http.StatusOK, ""},
+		{"tcp", "\r\n", http.StatusOK, ""},
+		{"h2c", chunked, http.StatusOK, "abc"},
+		{"h2c", sized, http.StatusOK, "abc"},
+	} {
+		for _, host := range []string{"limited.test", "unlimited.test"} {
+			request := fmt.Sprintf("POST / HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s", host, test.protocol, test.rest)
+			c := e.connect(e.plain.Bind)
+			fmt.Fprint(c, request)
+			status := readHeaders(c).status()
+			e.equal(request, status, test.wantStatus)
+
+			if status == http.StatusOK {
+				e.equal("the body of "+request, <-bodies, test.wantBody)
+			} else if _, err := io.ReadAll(c); err != nil {
+				t.Fatalf("the connection stays open after %q: %v", request, err)
+			}
+			e.equal("further requests at the backend", len(bodies), 0)
+		}
+	}
+}
