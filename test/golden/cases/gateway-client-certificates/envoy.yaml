@@ -348,7 +348,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -502,7 +502,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -557,7 +557,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -604,6 +604,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -621,6 +641,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443//HASH
 transport_socket:
@@ -868,7 +889,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1022,7 +1043,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1077,7 +1098,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1124,6 +1145,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1141,6 +1182,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:8443//HASH
 transport_socket:
@@ -1389,7 +1431,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1543,7 +1585,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1598,7 +1640,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1645,6 +1687,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1662,6 +1724,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:8444//HASH
 transport_socket:

@@ -285,7 +285,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -439,7 +439,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -494,7 +494,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -541,6 +541,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -558,6 +578,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -862,7 +883,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1016,7 +1037,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -1071,7 +1092,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -1118,6 +1139,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -1135,6 +1176,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request

@@ -332,7 +332,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -486,7 +486,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -541,7 +541,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -588,6 +588,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -605,6 +625,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -909,7 +930,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1063,7 +1084,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -1118,7 +1139,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -1165,6 +1186,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -1182,6 +1223,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -1413,7 +1455,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1567,7 +1609,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1622,7 +1664,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1669,6 +1711,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1686,6 +1748,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/team.example.com/HASH
 transport_socket:

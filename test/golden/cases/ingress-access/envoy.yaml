@@ -320,7 +320,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -474,7 +474,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -529,7 +529,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -576,6 +576,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -593,6 +613,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -825,7 +846,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -979,7 +1000,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1034,7 +1055,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1081,6 +1102,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1098,6 +1139,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_generated/HASH
 transport_socket:

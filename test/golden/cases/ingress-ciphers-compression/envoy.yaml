@@ -339,7 +339,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -493,7 +493,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -548,7 +548,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -595,6 +595,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -612,6 +632,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -844,7 +865,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -998,7 +1019,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1053,7 +1074,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1100,6 +1121,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1117,6 +1158,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_generated/HASH
 transport_socket:
@@ -1348,7 +1390,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1502,7 +1544,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1557,7 +1599,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1604,6 +1646,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1621,6 +1683,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_site-sfm6hvvs3syii37l2tokrmr2ei/HASH
 transport_socket:
@@ -1852,7 +1915,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -2006,7 +2069,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -2061,7 +2124,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -2108,6 +2171,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -2125,6 +2208,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/names.example.com/HASH
 transport_socket:

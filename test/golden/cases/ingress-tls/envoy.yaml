@@ -377,7 +377,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -531,7 +531,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -586,7 +586,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -633,6 +633,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -650,6 +670,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -882,7 +903,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1036,7 +1057,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1091,7 +1112,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1138,6 +1159,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1155,6 +1196,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_exact-4whnyqvbslfsoolnjxcpgolm5n/HASH
 transport_socket:
@@ -1386,7 +1428,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -1540,7 +1582,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -1595,7 +1637,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -1642,6 +1684,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -1659,6 +1721,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_generated/HASH
 transport_socket:
@@ -1890,7 +1953,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -2044,7 +2107,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -2099,7 +2162,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -2146,6 +2209,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -2163,6 +2246,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_others-ecslxryauwahj37nfynqk3s32b/HASH
 transport_socket:
@@ -2394,7 +2478,7 @@ filters:
             append_action: OVERWRITE_IF_EXISTS
             header:
               key: upgrade
-              value: websocket
+              value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
     - name: retries
       typed_config:
         '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -2548,7 +2632,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
     - disabled: true
       name: reservation
       typed_config:
@@ -2603,7 +2687,7 @@ filters:
                       '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                       header_name: upgrade
                   value_match:
-                    exact: websocket
+                    prefix: websocket
             - on_match:
                 action:
                   name: skip
@@ -2650,6 +2734,26 @@ filters:
             - UC
             - UR
         status_code: 502
+      - filter:
+          and_filter:
+            filters:
+            - status_code_filter:
+                comparison:
+                  value:
+                    default_value: 403
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket
+            - header_filter:
+                header:
+                  invert_match: true
+                  name: upgrade
+                  string_match:
+                    exact: websocket0
+        status_code: 400
     max_request_headers_kb: 32
     normalize_path: true
     preserve_external_request_id: true
@@ -2667,6 +2771,7 @@ filters:
     strip_trailing_host_dot: true
     upgrade_configs:
     - upgrade_type: websocket
+    - upgrade_type: websocket0
     use_remote_address: true
 name: 192.0.2.1:443/_wildcard-m5tauoksxsxeyufrbbldebzt4p/HASH
 transport_socket:
