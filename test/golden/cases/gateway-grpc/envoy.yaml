@@ -285,7 +285,7 @@ filter_chains:
               append_action: OVERWRITE_IF_EXISTS
               header:
                 key: upgrade
-                value: websocket
+                value: websocket%REQ(TRANSFER-ENCODING?CONTENT-LENGTH)%
       - name: retries
         typed_config:
           '@type': type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -439,7 +439,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
       - disabled: true
         name: reservation
         typed_config:
@@ -494,7 +494,7 @@ filter_chains:
                         '@type': type.googleapis.com/envoy.type.matcher.v3.HttpRequestHeaderMatchInput
                         header_name: upgrade
                     value_match:
-                      exact: websocket
+                      prefix: websocket
               - on_match:
                   action:
                     name: skip
@@ -541,6 +541,26 @@ filter_chains:
               - UC
               - UR
           status_code: 502
+        - filter:
+            and_filter:
+              filters:
+              - status_code_filter:
+                  comparison:
+                    value:
+                      default_value: 403
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket
+              - header_filter:
+                  header:
+                    invert_match: true
+                    name: upgrade
+                    string_match:
+                      exact: websocket0
+          status_code: 400
       max_request_headers_kb: 32
       normalize_path: true
       preserve_external_request_id: true
@@ -558,6 +578,7 @@ filter_chains:
       strip_trailing_host_dot: true
       upgrade_configs:
       - upgrade_type: websocket
+      - upgrade_type: websocket0
       use_remote_address: true
 listener_filters:
 - name: first-request
@@ -734,15 +755,6 @@ virtual_hosts:
           regex: //+
         substitution: /
       response_code: TEMPORARY_REDIRECT
-    typed_per_filter_config:
-      grpc-web:
-        '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
-        config: {}
-      merge-slashes:
-        '@type': type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
-        check_settings:
-          context_extensions:
-            merge-slashes: "true"
   - match:
       headers:
       - name: upgrade
@@ -756,12 +768,35 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      path: /shop.Cart/Add
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       path: /shop.Cart/Add
@@ -791,12 +826,36 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      safe_regex:
+        regex: /(?:shop\.v[0-9]\.Order)/(?:[^/]+)
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       safe_regex:
@@ -829,12 +888,38 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      - name: version
+        string_match:
+          exact: "2"
+      path_separated_prefix: /shop.Search
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       - name: version
@@ -873,12 +958,37 @@ virtual_hosts:
           weight: 1
         - name: upgrade/prod/shared/80-2d7423b322f0c661582d39002722d0e5
           weight: 1
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      path_separated_prefix: /shop.Half
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+          weight: 1
+        - name: http/prod/shared/80-2d7423b322f0c661582d39002722d0e5
+          weight: 1
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       path_separated_prefix: /shop.Half
@@ -920,12 +1030,36 @@ virtual_hosts:
     route:
       cluster: upgrade/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
       timeout: 0s
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      safe_regex:
+        regex: /.+/Check
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    request_headers_to_add:
+    - header:
+        key: via
+        value: edge
+    route:
+      cluster: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+      timeout: 0s
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       safe_regex:
@@ -959,12 +1093,39 @@ virtual_hosts:
           response_headers_to_remove:
           - server
           weight: 1
+  - match:
+      headers:
+      - name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
+      - name: upgrade
+        present_match: false
+      prefix: /
+    name: prod/rpc-rtyg7xxmkn
+    request_body_buffer_limit: "0"
+    route:
+      cluster_not_found_response_code: INTERNAL_SERVER_ERROR
+      timeout: 0s
+      weighted_clusters:
+        clusters:
+        - name: http/prod/shared/30090-72f9746b44af2ea7d06acc868ef2e162
+          weight: 3
+        - name: http/prod/shared/30443-1cb8e335f1d4fc16fb36b026cd685bfa
+          response_headers_to_remove:
+          - server
+          weight: 1
     typed_per_filter_config:
       grpc-web:
         '@type': type.googleapis.com/envoy.config.route.v3.FilterConfig
         config: {}
   - match:
       headers:
+      - invert_match: true
+        name: content-type
+        string_match:
+          contains: application/grpc-web-text
+        treat_missing_header_as_empty: true
       - name: upgrade
         present_match: false
       prefix: /
