@@ -348,13 +348,15 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 
 		rules = rules.plus(load{match.plus(captures), spellings})
 		rules.base.bytes += c.actionBytes
+
+		// Upgrades and gRPC-Web calls in base64 each have a copy of the route. A first condition on each route ensures
+		// that only one evaluates the match. Envoy passes another one in about 0.3 microseconds.
+		routeCopy := cost{match.bytes + c.actionBytes + 2*itemBytes, conditionTime}
 		if rule.HTTP1Upgrades {
-			// Upgrades have a copy of the route. A first condition on each route ensures that only one evaluates the match.
-			// Envoy passes the other one in about 0.3 microseconds.
-			rules.base = rules.base.plus(cost{match.bytes + c.actionBytes + 2*itemBytes, conditionTime})
+			rules.base = rules.base.plus(routeCopy)
 		}
-		if rule.MaxBodyBytes > 0 { // Another route with the same match refuses large upgrades.
-			rules.base = rules.base.plus(match).plus(cost{itemBytes, conditionTime}.times(3))
+		if rule.GRPCWeb {
+			rules.base = rules.base.plus(routeCopy)
 		}
 		rules.base = rules.base.plus(extraRoutes(rule, match.plus(cost{bytes: c.actionBytes})))
 		if mustBeReplaced(rule) {
@@ -373,13 +375,16 @@ func (m *measurer) loads(v *lb.VirtualHost) (rules, denials load) {
 	return rules, denials
 }
 
-// extraRoutes returns the cost of buffering or translating bodies, and of the routes for CORS and final slashes. route is
-// the cost of the rule's main route.
+// extraRoutes returns the cost of limiting, buffering or translating bodies, and of the routes for CORS and final
+// slashes. route is the cost of the rule's main route.
 func extraRoutes(rule *lb.Rule, route cost) (extra cost) {
 	variant := route.plus(cost{itemBytes, conditionTime}.times(2))
 	forwards := len(rule.Destinations()) > 0
 	if (rule.BufferBody || rule.GRPCWeb) && forwards {
 		extra = extra.plus(cost{itemBytes, conditionTime})
+	}
+	if rule.MaxBodyBytes > 0 { // The route has a filter of its own.
+		extra = extra.plus(cost{ruleBytes, conditionTime})
 	}
 	if rule.RedirectToSlash {
 		extra = extra.plus(cost{ruleBytes + 2*textBytes(rule.Path), ruleTime})

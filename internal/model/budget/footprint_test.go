@@ -47,6 +47,7 @@ func TestSettingsOfARuleCostMemory(t *testing.T) {
 		"authenticator":  {costly: lb.Rule{ExternalAuth: &lb.ExternalAuth{}}},
 		"client limits":  {costly: lb.Rule{ClientLimits: &lb.ClientLimits{}}},
 		"body limit":     {costly: lb.Rule{MaxBodyBytes: 1}},
+		"gRPC-Web":       {costly: lb.Rule{GRPCWeb: true}},
 		"mirror":         {costly: lb.Rule{Mirrors: oneShare}},
 		"error pages":    {costly: lb.Rule{ErrorPages: &lb.ErrorPages{Statuses: []int{404}}}},
 		"affinity":       {costly: lb.Rule{Affinity: &lb.Affinity{Header: "a"}}},

@@ -111,9 +111,6 @@ func leastCost(h *lb.Host) (total cost) {
 		if step.Guard == lb.GuardDotSegments {
 			c.bytes = dotGuardBytes
 		}
-		if step.MaxBodyBytes > 0 {
-			c = c.times(2)
-		}
 		total = total.plus(c)
 	}
 	return total
