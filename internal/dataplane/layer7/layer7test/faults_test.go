@@ -98,7 +98,8 @@ func testBadRoute(e *env) {
 
 	for range 2 {
 		// The Server must reject the certificate again if it does not recognize the pointer.
-		e.certificates[odd.Certificate] = new(*e.certificates[odd.Certificate])
+		same := e.certificates[odd.Certificate]
+		e.certificates[odd.Certificate] = &layer7.Certificate{ChainPEM: same.ChainPEM, KeyPEM: same.KeyPEM, Parsed: same.Parsed}
 		rejected := map[string]bool{}
 		for _, p := range e.try(e.config(hosts...)) {
 			if p.Object.Kind != lb.KindRoute || p.Object.Namespace != string(tenant) || urls[p.Object.Name] == "" || p.Reason != "Invalid" {
