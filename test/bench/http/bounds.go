@@ -45,12 +45,12 @@ var (
 )
 
 // Instructions of Envoy's worker for a plain request, in thousands.
-var instructionBounds = report.AtMost(report.NoGoal, 325) // 319.9 and 320.2
+var instructionBounds = report.AtMost(report.NoGoal, 310) // 304.6
 
 // The time for a change, relative to Contour's or to that of the commit in baseline.sh.
 var (
-	ingressToContourBounds = report.AtMost(0.6, 0.8) // 0.68 (0.60 to 0.75)
-	podToContourBounds     = report.AtMost(1, 100)
+	ingressToContourBounds = report.AtMost(0.6, 0.8)   // 0.68 (0.60 to 0.75)
+	podToContourBounds     = report.AtMost(1, 12.2)    // 10.3 (9.0 to 11.6)
 	httpsToContourBounds   = report.AtMost(0.25, 0.1)  // 0.06 (0.03 to 0.09)
 	httpsChangeBounds      = report.AtMost(0.45, 0.72) // 0.55 (0.49 to 0.68)
 	httpRouteChangeBounds  = report.AtMost(0.45, 0.84) // 0.62 (0.50 to 0.80)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"regexp"
 	"strconv"
@@ -96,9 +97,17 @@ func (b *bench) addMemory(name string, p *testkit.Process, bounds report.Bounds,
 var heapAllocLine = regexp.MustCompile(`# HeapAlloc = (\d+)`)
 
 // liveHeap returns the bytes that the first proxy keeps after a garbage collection. Its resident memory also depends on
-// when the last one ran.
+// when the last one ran. A poll of Envoy's counters briefly adds about a tenth, so this is the lowest of several samples.
 func (b *bench) liveHeap() float64 {
-	return value(strconv.ParseFloat(heapAllocLine.FindStringSubmatch(b.readProfile("heap?gc=1&debug=1"))[1], 64))
+	const samples, interval = 10, 700 * time.Millisecond
+
+	lowest := math.Inf(1)
+	for range samples {
+		time.Sleep(interval)
+		text := heapAllocLine.FindStringSubmatch(b.readProfile("heap?gc=1&debug=1"))[1]
+		lowest = min(lowest, value(strconv.ParseFloat(text, 64)))
+	}
+	return lowest
 }
 
 // raiseRouteMemory makes room for all hosts in one tenant. They need more than the default quota,
