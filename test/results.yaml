@@ -7,7 +7,7 @@ capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","da
 capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
 cloud-hub: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:56:09Z","seconds":457}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:20:22Z","seconds":265}
+conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
 conformance-newest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:25:52Z","seconds":168}
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
@@ -19,8 +19,8 @@ faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","
 gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
-http-neighbors: {"commit":"04bfeb7b19a4db873d1a7574e1549677b73d3f46","result":"passed","date":"2027-01-04T15:57:04Z","seconds":160}
-ingress: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:25:54Z","seconds":177}
+http-neighbors: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:26:37Z","seconds":222}
+ingress: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:30:08Z","seconds":203}
 install: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:41:06Z","seconds":733}
 integration: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:27Z","seconds":36}
 ipv6: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:28:54Z","seconds":75}
@@ -39,5 +39,5 @@ slow-api: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed"
 soak: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:20:28Z","seconds":248}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:16:18Z","seconds":372,"lastFailure":"2027-01-04T13:01:19Z"}
+upgrade: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:36:39Z","seconds":335,"lastFailure":"2027-01-04T13:01:19Z"}
 vsphere: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"failed","date":"2027-01-04T21:25:30Z","seconds":165,"lastFailure":"2027-01-04T21:25:30Z"}
