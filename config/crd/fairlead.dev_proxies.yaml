@@ -426,6 +426,16 @@ spec:
                 maxItems: 1024
                 type: array
                 x-kubernetes-list-type: atomic
+              drainingAddresses:
+                description: |-
+                  drainingAddresses names the Address objects that are being released, and that still have ports or
+                  connections on this proxy. The manager reads it if the namespace for a ProxyReport is gone.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: atomic
               epoch:
                 description: |-
                   epoch is a counter that increases each time the hub is restored or replaced. This is the latest
@@ -456,10 +466,10 @@ spec:
               impairedAddresses:
                 description: |-
                   impairedAddresses lists the addresses behind external load balancers that the proxy does not fully
-                  serve. For announced addresses, see announcement.yieldedAddresses.
+                  serve, or has not checked yet. For announced addresses, see announcement.yieldedAddresses.
                 items:
                   description: ImpairedAddress is an address that a proxy does not
-                    fully serve.
+                    fully serve, or has not shown that it serves.
                   properties:
                     address:
                       description: address is the internal address of an external
@@ -476,7 +486,7 @@ spec:
                         that do not work on this proxy.
                       format: int32
                       maximum: 2147483647
-                      minimum: 1
+                      minimum: 0
                       type: integer
                     margin:
                       description: |-
@@ -489,6 +499,17 @@ spec:
                     ofHost:
                       description: ofHost is true if a fault is certainly on the proxy's
                         host, such as a stopped Envoy.
+                      type: boolean
+                    unchecked:
+                      description: unchecked counts the other backends whose first
+                        health checks or test connections have not finished.
+                      format: int32
+                      maximum: 2147483647
+                      minimum: 0
+                      type: integer
+                    unusable:
+                      description: unusable is true if no backend of the address works
+                        on this proxy.
                       type: boolean
                   required:
                   - address

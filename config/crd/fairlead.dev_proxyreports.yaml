@@ -358,7 +358,7 @@ spec:
           unreachableConnectors:
             description: |-
               unreachableConnectors lists the ordinals of the Tenant's connectors that do not answer this proxy,
-              or have not answered yet.
+              have not answered yet, or are cut off from Pods that the other connector reaches.
             items:
               format: int32
               maximum: 2147483647

@@ -91,14 +91,24 @@ const (
 // MaxImpairedAddresses is the maximum length of a Proxy's status.impairedAddresses.
 const MaxImpairedAddresses = 512
 
-// ImpairedAddress is an address that a proxy does not fully serve.
+// MaxDrainingAddresses is the maximum length of a Proxy's status.drainingAddresses.
+const MaxDrainingAddresses = 1000
+
+// ImpairedAddress is an address that a proxy does not fully serve, or has not shown that it serves.
 type ImpairedAddress struct {
 	// address is the internal address of an external load balancer.
 	// +kubebuilder:validation:MaxLength=45
 	Address string `json:"address"`
 	// faults counts the ports and backends of the address that do not work on this proxy.
-	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Minimum=0
 	Faults int32 `json:"faults"`
+	// unchecked counts the other backends whose first health checks or test connections have not finished.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	Unchecked int32 `json:"unchecked,omitempty"`
+	// unusable is true if no backend of the address works on this proxy.
+	// +optional
+	Unusable bool `json:"unusable,omitempty"`
 	// margin is how many fewer faults another proxy must have to replace this one. It is 2 if tenants
 	// share the address, and 1 otherwise.
 	// +kubebuilder:validation:Minimum=1
@@ -163,11 +173,18 @@ type ProxyStatus struct {
 	// +optional
 	Fitness ProxyFitness `json:"fitness,omitempty"`
 	// impairedAddresses lists the addresses behind external load balancers that the proxy does not fully
-	// serve. For announced addresses, see announcement.yieldedAddresses.
+	// serve, or has not checked yet. For announced addresses, see announcement.yieldedAddresses.
 	// +optional
 	// +kubebuilder:validation:MaxItems=512
 	// +listType=atomic
 	ImpairedAddresses []ImpairedAddress `json:"impairedAddresses,omitempty"`
+	// drainingAddresses names the Address objects that are being released, and that still have ports or
+	// connections on this proxy. The manager reads it if the namespace for a ProxyReport is gone.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1000
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=atomic
+	DrainingAddresses []string `json:"drainingAddresses,omitempty"`
 	// appliedResourceVersions maps each resource that the proxy watches to a resource version.
 	// Every change up to that version is applied, except those listed in the proxy's ProxyReports.
 	// +optional
@@ -457,7 +474,7 @@ type ProxyReport struct {
 	// +listType=atomic
 	OrphanedAddressClaims []OrphanedAddressClaim `json:"orphanedAddressClaims,omitempty"`
 	// unreachableConnectors lists the ordinals of the Tenant's connectors that do not answer this proxy,
-	// or have not answered yet.
+	// have not answered yet, or are cut off from Pods that the other connector reaches.
 	// +optional
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=atomic

@@ -195,6 +195,9 @@ const (
 	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
 	// operator can set it on a Tenant to override status.clusterUID.
 	AnnotationClusterUID = "fairlead.dev/cluster-uid"
+	// AnnotationAPIServerUnreachable on an agent's Lease is "true" while the agent cannot read from the API
+	// server of its own cluster.
+	AnnotationAPIServerUnreachable = "fairlead.dev/api-server-unreachable"
 	// AnnotationRejectedCluster on an agent's Lease records that an agent in the wrong cluster tried
 	// to use this Tenant. The value is that cluster's UID and the time, separated by a space.
 	AnnotationRejectedCluster = "fairlead.dev/rejected-cluster"

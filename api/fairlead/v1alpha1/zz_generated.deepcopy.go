@@ -2494,6 +2494,11 @@ func (in *ProxyStatus) DeepCopyInto(out *ProxyStatus) {
 		*out = make([]ImpairedAddress, len(*in))
 		copy(*out, *in)
 	}
+	if in.DrainingAddresses != nil {
+		in, out := &in.DrainingAddresses, &out.DrainingAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.AppliedResourceVersions != nil {
 		in, out := &in.AppliedResourceVersions, &out.AppliedResourceVersions
 		*out = make(ResourceVersions, len(*in))

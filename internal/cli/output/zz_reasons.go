@@ -404,7 +404,7 @@ func reasonText(reason string) string {
 	case "WaitingForService":
 		return "The Service that implements this LoadBalancer in the hub is not ready yet; wait, or check that Service's events."
 	case "WatchFailing":
-		return "The Tenant's agent cannot list or watch the kinds in the message, so it misses their changes; find the error in the agent's logs, and check its RBAC permissions."
+		return "The Tenant's agent cannot reach its own API server, or cannot list or watch the kinds in the message, so it misses changes; find the error in the agent's logs, and check that server and the agent's RBAC permissions."
 	case "WriteFailed":
 		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
 	case "YieldedToPeer":

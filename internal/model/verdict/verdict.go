@@ -83,6 +83,10 @@ type Impairment struct {
 // IsWorseThan reports whether the address should move to a peer with the given number of faults.
 func (i Impairment) IsWorseThan(faults int) bool { return i.Faults-max(int(i.Margin), 1) >= faults }
 
+// IsUnchecked reports whether the unchecked parts could make the address move. One tenant's cannot if tenants
+// share the address.
+func (i Impairment) IsUnchecked() bool { return i.Unchecked >= max(int(i.Margin), 1) }
+
 // Finding describes an address that a proxy does not fully serve.
 type Finding struct {
 	Impairment
@@ -97,14 +101,14 @@ type Finding struct {
 
 // ToStatus returns a Proxy's status.impairedAddresses, for the addresses that include accepts. The
 // caller selects those behind an external load balancer. A proxy cannot yield such an address to a
-// peer by itself, so it publishes its faults, and the external load balancer is pointed at the
-// proxies that serve the address best. Margin says how much better a peer must be.
+// peer by itself, so it publishes its faults and its unchecked parts, and the external load balancer is
+// pointed at the proxies that serve the address best. Margin says how much better a peer must be.
 func ToStatus(findings map[netip.Addr]Finding, include func(netip.Addr) bool) []v1alpha1.ImpairedAddress {
 	const maxCauses, maxCauseLength = 10, 1000
 
 	var addresses []netip.Addr
 	for a, f := range findings {
-		if f.Faults > 0 && include(a) {
+		if (f.Faults > 0 || f.IsUnchecked()) && include(a) {
 			addresses = append(addresses, a)
 		}
 	}
@@ -116,7 +120,14 @@ func ToStatus(findings map[netip.Addr]Finding, include func(netip.Addr) bool) []
 	var list []v1alpha1.ImpairedAddress
 	for i, a := range addresses[:min(len(addresses), v1alpha1.MaxImpairedAddresses)] {
 		f := findings[a]
-		entry := v1alpha1.ImpairedAddress{Address: a.String(), Faults: int32(f.Faults), Margin: int32(max(f.Margin, 1)), OfHost: f.OfHost}
+		entry := v1alpha1.ImpairedAddress{
+			Address:   a.String(),
+			Faults:    int32(f.Faults),
+			Unchecked: int32(f.Unchecked),
+			Unusable:  f.Unusable,
+			Margin:    int32(max(f.Margin, 1)),
+			OfHost:    f.OfHost,
+		}
 		if i < maxCauses {
 			entry.Cause = diagnostic.Truncate(f.Cause, maxCauseLength)
 		}
@@ -134,8 +145,8 @@ func FromStatus(list []v1alpha1.ImpairedAddress) map[netip.Addr]Finding {
 	findings := make(map[netip.Addr]Finding, len(list))
 	for _, entry := range list {
 		if a, err := netip.ParseAddr(entry.Address); err == nil {
-			impairment := Impairment{Faults: int(entry.Faults), Margin: uint8(entry.Margin)}
-			findings[a] = Finding{Impairment: impairment, Cause: entry.Cause, OfHost: entry.OfHost}
+			impairment := Impairment{Faults: int(entry.Faults), Unchecked: int(entry.Unchecked), Margin: uint8(entry.Margin)}
+			findings[a] = Finding{Impairment: impairment, Cause: entry.Cause, Unusable: entry.Unusable, OfHost: entry.OfHost}
 		}
 	}
 	return findings
