@@ -144,7 +144,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	trafficMonitor := monitor.New(monitor.Options{
 		Name:     o.Name,
-		Probe:    health.CheckOnce,
+		Probe:    checker.CheckOnce,
 		Layer4:   monitor.EvidenceOf(dp),
 		HTTP:     monitor.Evidence{Dials: routes, Ejections: routes, Limits: routes, Shortages: routes},
 		Logger:   log,

@@ -152,6 +152,27 @@ func TestRebootedNodeWaitsForItsRules(t *testing.T) {
 	})
 }
 
+func TestCheckOnceAgreesOnNodeWithoutHealthPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &fakeCluster{node: fakeNode{health: fmt.Errorf("%w: %w", errConnecting, syscall.ECONNREFUSED)}}
+		c := newChecker(Options{}, w.probe)
+		c.connect = w.respond
+		defer c.Close()
+		c.SetFallbacks("t", lb.Fallbacks{check: {{Nodes: []netip.Addr{a1}, TCPPorts: [][]uint16{{30080}}}}})
+		c.SetProbes(probesByTenant{"t": set(p1)})
+		advance(time.Minute)
+		if err := c.CheckOnce(p1); err != nil {
+			t.Errorf("a Node whose node port is open fails: %v", err)
+		}
+
+		dropped := fmt.Errorf("%w: %w", errConnecting, errTimedOut)
+		w.setNode(fakeNode{dropped, dropped})
+		if c.CheckOnce(p1) == nil {
+			t.Error("a dead Node passes")
+		}
+	})
+}
+
 // newCheckerWithoutHealthPorts returns a Checker for Nodes that refuse all connections for which isOpen is false.
 func newCheckerWithoutHealthPorts(isOpen func(netip.AddrPort) bool) *Checker {
 	refused := fmt.Errorf("%w: %w", errConnecting, syscall.ECONNREFUSED)

@@ -19,10 +19,22 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// CheckOnce runs a probe once without a Checker. It returns nil if the check passes, or if it is
-// lenient and the target is running.
-func CheckOnce(p lb.Probe) error {
-	err := runProbe(p)
+// maxOnceTimeout limits the timeout of CheckOnce, whose caller waits for the result.
+const maxOnceTimeout = 5 * time.Second
+
+// CheckOnce runs a probe now, and does not record the result. It returns nil if the check passes, or if it is
+// lenient and the target is running. A probe that the Checker also runs gets its fallback, so that both agree on
+// a Node without a health port.
+func (c *Checker) CheckOnce(p lb.Probe) error {
+	var fallback *fallbackRun
+	c.mu.Lock()
+	if s := c.probes[p]; s != nil {
+		fallback = c.planFallback(s, time.Now())
+	}
+	c.mu.Unlock()
+
+	p.Check.Timeout = min(p.Check.Timeout, maxOnceTimeout)
+	err := c.runWithFallback(p, fallback).err
 	if isInconclusive(err) {
 		return nil
 	}

@@ -135,7 +135,7 @@ func TestLenientCheckFallsBackToTCP(t *testing.T) {
 			timeout = 300 * time.Millisecond
 		}
 		addr := c.addr.(*net.TCPAddr).AddrPort()
-		got := errorText(CheckOnce(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckHTTPS, Port: addr.Port(), Path: c.path, Timeout: timeout, Lenient: true}}))
+		got := errorText(newChecker(Options{}, runProbe).CheckOnce(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckHTTPS, Port: addr.Port(), Path: c.path, Timeout: timeout, Lenient: true}}))
 		if got != c.err {
 			t.Errorf("%s: got %q, want %q", name, got, c.err)
 		}
