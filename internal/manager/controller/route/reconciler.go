@@ -121,7 +121,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	next := route.DeepCopy()
 	switch reason := in.describe(&next.Status); {
-	case !clusterv1.IsTransient(reason):
+	case !clusterv1.IsTransient(reason) && !in.hasPartialRejection():
 		r.stopWaiting(req.NamespacedName)
 	case waited < waitingDelay:
 		return reconcile.Result{RequeueAfter: waitingDelay - waited}, nil
@@ -230,10 +230,7 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 		in.delegated = new(b.RouteStatus(route))
 		return in, nil
 	}
-	need := proxystate.Vector{proxystate.Routes: r.versions.Of(route), proxystate.Classes: r.versions.Of(in.class)}
-	if tenant != nil {
-		need[proxystate.Tenants] = r.versions.Of(tenant)
-	}
+	need := r.settingsVersions(&in)
 	for g := range tenancy.Items(groups.Items) {
 		if translate.RouteSelects(route, g) && !isProgrammed(route) {
 			need[proxystate.TargetGroups] = max(need[proxystate.TargetGroups], r.versions.Of(g))
@@ -245,35 +242,47 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	if err != nil || in.parent == nil {
 		return in, err
 	}
-	skipped, err := r.skippedProxies(ctx, &in)
-	in.proxies.Degraded = slices.Concat(skipped, in.proxies.Degraded)
-	return in, err
+	in.proxies.Degraded = slices.Concat(r.skippedProxies(&in), in.proxies.Degraded)
+	return in, nil
+}
+
+// settingsVersions returns the resource versions of the objects that can restrict access to a Route.
+func (r *Reconciler) settingsVersions(in *inputs) proxystate.Vector {
+	need := proxystate.Vector{proxystate.Routes: r.versions.Of(in.route), proxystate.Classes: r.versions.Of(in.class)}
+	if in.tenant != nil {
+		need[proxystate.Tenants] = r.versions.Of(in.tenant)
+	}
+	return need
 }
 
 // skippedProxies returns warnings about unreachable proxies that may still serve an earlier version of a
 // Route. Programmed does not wait for such proxies, so a new access restriction may not be in force on them.
-func (r *Reconciler) skippedProxies(ctx context.Context, in *inputs) ([]proxystate.Problem, error) {
+func (r *Reconciler) skippedProxies(in *inputs) []proxystate.Problem {
 	version := proxytracker.Version{
-		Pool:     in.class.Spec.Proxy.Pool,
-		Need:     proxystate.Vector{proxystate.Routes: r.versions.Of(in.route), proxystate.Classes: r.versions.Of(in.class)},
-		Announce: translate.AnnounceMode(in.class),
-
+		Pool:       in.class.Spec.Proxy.Pool,
+		Need:       r.settingsVersions(in),
 		HasWarning: proxytracker.HasWarning(in.route.Status.Conditions),
 	}
-	for _, a := range in.parent.Status.Addresses {
-		pool, err := get[v1alpha1.AddressPool](ctx, r.client, types.NamespacedName{Name: a.Pool})
-		if err != nil {
-			return nil, err
-		}
-		if pool != nil && (pool.Spec.ProxyHosts != nil || pool.Spec.ExternalLoadBalancer != nil) {
-			version.Announce = ""
-		}
-	}
-	return r.skipped.Warnings(r.tracker, client.ObjectKeyFromObject(in.route), version), nil
+	return r.skipped.Warnings(r.tracker, client.ObjectKeyFromObject(in.route), version)
 }
 
 func isProgrammed(r *v1alpha1.Route) bool {
 	return conditions.IsTrue(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)
+}
+
+// hasFailed reports whether the status already gives a reason why the Route's generation is not programmed.
+func hasFailed(r *v1alpha1.Route, reason string) bool {
+	c := meta.FindStatusCondition(r.Status.Conditions, clusterv1.ConditionProgrammed)
+	return c != nil && c.ObservedGeneration == r.Generation && c.Reason == reason
+}
+
+// hasPartialRejection reports whether the Route fails because a proxy rejects it, while others have yet to answer.
+func (in *inputs) hasPartialRejection() bool {
+	failure := in.failure()
+	if failure == nil || len(in.proxies.Problems) == 0 {
+		return false
+	}
+	return len(in.proxies.Waiting) > 0 && failure.Reason == in.proxies.Problems[0].Reason
 }
 
 // describe writes the Route's addresses and conditions to s. It returns the reason of the Programmed
@@ -292,6 +301,10 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 	if waiting && isProgrammed(in.route) {
 		return failure.Reason // A restarting proxy does not undo what it has applied.
 	}
+	if in.hasPartialRejection() && hasFailed(in.route, failure.Reason) {
+		return failure.Reason // The message must not depend on which proxy answers first.
+	}
+
 	var addresses []string
 	success := clusterv1.ReasonProgrammed
 	if in.delegated != nil {

@@ -13,7 +13,9 @@ import (
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/proxystate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -95,5 +97,28 @@ func TestRejectedRouteKeepsAddressesUntilBackendReports(t *testing.T) {
 
 	if reason := in.describe(status); reason != clusterv1.ReasonNotSupported || len(status.Addresses) != 1 {
 		t.Errorf("got the reason %s and the addresses %q, want NotSupported and the previous address", reason, status.Addresses)
+	}
+}
+
+func TestRejectionDoesNotDependOnWhichProxyAnswersFirst(t *testing.T) {
+	parent := &clusterv1.LoadBalancer{}
+	parent.Spec.Ports = []clusterv1.Port{{Port: 80, Mode: clusterv1.ModeHTTP}}
+	parent.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionReady, Status: metav1.ConditionTrue}}
+	in := inputs{route: &v1alpha1.Route{}, class: &v1alpha1.LoadBalancerClass{}, parent: parent}
+	first := proxystate.Problem{Reason: clusterv1.ReasonNotSupported, Message: "upgrade edge-1"}
+	second := proxystate.Problem{Reason: clusterv1.ReasonNotSupported, Message: "upgrade edge-2"}
+
+	in.proxies = proxystate.Programmed{Serving: []string{"edge-1", "edge-2"}, Problems: []proxystate.Problem{first, second}}
+	in.describe(&in.route.Status)
+
+	// The manager has restarted.
+	in.proxies = proxystate.Programmed{
+		Serving:  []string{"edge-2"},
+		Waiting:  []proxystate.Waiting{{Proxy: "edge-1"}},
+		Problems: []proxystate.Problem{second},
+	}
+	in.describe(&in.route.Status)
+	if got := in.route.Status.Conditions[0].Message; !strings.Contains(got, "edge-1") {
+		t.Errorf("the message has changed to %q", got)
 	}
 }
