@@ -1,7 +1,8 @@
-// Package segment builds the TCP segments with which data planes probe connections and paths.
+// Package segment builds the TCP segments and UDP datagrams with which data planes probe connections and paths.
 package segment
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
 	"slices"
@@ -13,24 +14,40 @@ import (
 // Build returns an IP packet with an empty TCP segment whose acknowledgment number is zero. The addresses must
 // have the same IP family.
 func Build(from, to netip.AddrPort, flags byte, sequence uint32) []byte {
-	const headerLen, ttl = 20, netfilter.TTLProbe
-	source, destination := from.Addr().AsSlice(), to.Addr().AsSlice()
-
+	const headerLen, checksumOffset = 20, 16
 	tcp := make([]byte, headerLen)
-	binary.BigEndian.PutUint16(tcp, from.Port())
-	binary.BigEndian.PutUint16(tcp[2:], to.Port())
 	binary.BigEndian.PutUint32(tcp[4:], sequence)
 	tcp[12] = headerLen / 4 << 4
 	tcp[13] = flags
-	binary.BigEndian.PutUint16(tcp[16:], checksum(source, destination, []byte{0, unix.IPPROTO_TCP, 0, headerLen}, tcp))
+	return packet(from, to, unix.IPPROTO_TCP, tcp, checksumOffset)
+}
+
+// BuildDatagram returns an IP packet with an empty UDP datagram. The addresses must have the same IP family.
+func BuildDatagram(from, to netip.AddrPort) []byte {
+	const headerLen, checksumOffset = 8, 6
+	udp := make([]byte, headerLen)
+	binary.BigEndian.PutUint16(udp[4:], headerLen)
+	return packet(from, to, unix.IPPROTO_UDP, udp, checksumOffset)
+}
+
+// packet fills in the ports and the checksum of a TCP or UDP header, and prepends the IP header.
+func packet(from, to netip.AddrPort, protocol byte, header []byte, checksumOffset int) []byte {
+	const ttl = netfilter.TTLProbe
+	source, destination := from.Addr().AsSlice(), to.Addr().AsSlice()
+	length := byte(len(header))
+
+	binary.BigEndian.PutUint16(header, from.Port())
+	binary.BigEndian.PutUint16(header[2:], to.Port())
+	sum := checksum(source, destination, []byte{0, protocol, 0, length}, header)
+	binary.BigEndian.PutUint16(header[checksumOffset:], cmp.Or(sum, 0xffff)) // In UDP, 0 means no checksum.
 
 	if from.Addr().Is4() {
-		ip := []byte{0x45, 0, 0, 20 + headerLen, 0, 0, 0, 0, ttl, unix.IPPROTO_TCP, 0, 0}
+		ip := []byte{0x45, 0, 0, 20 + length, 0, 0, 0, 0, ttl, protocol, 0, 0}
 		binary.BigEndian.PutUint16(ip[10:], checksum(ip, source, destination))
-		return slices.Concat(ip, source, destination, tcp)
+		return slices.Concat(ip, source, destination, header)
 	}
-	ip := []byte{0x60, 0, 0, 0, 0, headerLen, unix.IPPROTO_TCP, ttl}
-	return slices.Concat(ip, source, destination, tcp)
+	ip := []byte{0x60, 0, 0, 0, 0, length, protocol, ttl}
+	return slices.Concat(ip, source, destination, header)
 }
 
 // checksum returns the Internet checksum of RFC 1071. Each part must have an even length.

@@ -102,8 +102,12 @@ type Status struct {
 	// Yielded is true for the addresses that this proxy leaves to its peers. It is false for those that it
 	// keeps despite a fault, and has no entry for the others.
 	Yielded map[netip.Addr]bool
-	// Foreign holds the addresses that this host has never served, and for which another host answers.
-	Foreign sets.Set[netip.Addr]
+	// Taken holds the addresses that this proxy does not announce because another host answered for them
+	// first. Foreign holds those among them that this host has never served.
+	Taken, Foreign sets.Set[netip.Addr]
 	// Drained is true if the proxy is draining and announces no address that has frontends.
 	Drained bool
+	// Superseded is true if the proxy has lost the hub, and has left an address with HTTP ports to a peer
+	// that has not. Clients that reconnect then get the current configuration.
+	Superseded bool
 }

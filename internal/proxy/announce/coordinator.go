@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/util/backoff"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 const (
@@ -113,7 +114,7 @@ func newCoordinator(o Options, h host) *Coordinator {
 		bgp:        bgpSessions{startSpeaker: h.StartSpeaker},
 		status:     status,
 	}
-	c.pathTests = newPathTests(&c.mu, h.Handshakes, o.Logger)
+	c.pathTests = newPathTests(&c.mu, h, o.Logger)
 	if o.Flows != nil {
 		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
 	}
@@ -152,8 +153,9 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	fenceChanged := c.dataplane == nil || c.dataplane.Stopped != d.Stopped
-	withheldChanged := c.dataplane != nil && !c.dataplane.Withheld.Equal(d.Withheld)
+	isFirst := c.dataplane == nil
+	fenceChanged := isFirst || c.dataplane.Stopped != d.Stopped
+	withheldChanged := !isFirst && !c.dataplane.Withheld.Equal(d.Withheld)
 	c.dataplane = &d
 	if fenceChanged && !d.Stopped {
 		for _, s := range c.subnets.all {
@@ -161,7 +163,10 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 		}
 	}
 	c.duplicates.recordFrontends(changes)
-	touched := c.routes.countFrontends(changes)
+	touched := c.routes.countFrontends(changes, d.Version)
+	if isFirst {
+		c.duplicates.resume(touched)
+	}
 
 	failedChanged := c.routes.updateFailed(d.Rejected)
 	if failedChanged {
@@ -189,6 +194,15 @@ func (c *Coordinator) Allocated(a netip.Addr) {
 	defer c.mu.Unlock()
 
 	c.duplicates.markUnserved(a, c.routes.routesOf(a))
+}
+
+// Resume tells the Coordinator that an earlier process has announced the addresses of the first call to Apply,
+// apart from those in taken, which is that process's Status.Taken. Call it before Apply.
+func (c *Coordinator) Resume(taken []netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.duplicates.takenBeforeRestart = sets.New(taken...)
 }
 
 // Freed undoes Allocated.
@@ -419,13 +433,12 @@ func (c *Coordinator) maintain() {
 // localState returns what this proxy tells its peers about itself.
 func (c *Coordinator) localState() membership.Local {
 	return membership.Local{
-		Status:           c.localStatus(),
-		ForwardsInKernel: c.options.ForwardsInKernel,
-		Digest:           c.routes.digest,
-		Version:          c.dataplane.Version,
-		Contact:          c.faults.verdict.Contact,
-		HubReachable:     time.Since(c.hubAnswered) < hubAnswerValidity,
-		AwaitsFlows:      c.flows.awaitsFlows(c.subnets.all),
+		Status:       c.localStatus(),
+		Digest:       c.routes.digest,
+		Version:      c.dataplane.Version,
+		Contact:      c.faults.verdict.Contact,
+		HubReachable: time.Since(c.hubAnswered) < hubAnswerValidity,
+		AwaitsFlows:  c.flows.awaitsFlows(c.subnets.all),
 	}
 }
 

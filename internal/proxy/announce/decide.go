@@ -1,10 +1,10 @@
 package announce
 
 import (
-	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
@@ -138,21 +138,27 @@ func (c *Coordinator) shouldAdvertise(r *route) bool {
 // attractsTraffic reports whether routers send traffic to the peer.
 func (p Peer) attractsTraffic() bool { return p.Advertises && !p.Fenced }
 
-// handleClaim handles an ARP or NDP packet in which another host says that it has address a. If a is a peer's
-// own address, the packet shows that the peer's host is up. If it is a load balancer address, the sender is
-// either a peer that announces it or a foreign host.
-func (c *Coordinator) handleClaim(s *subnet, a netip.Addr, mac string) {
+// handleClaim handles an ARP or NDP packet in which another host says that it has an address. If that is the
+// address of a peer or the router, the packet shows that it is up. If it is a load balancer address, the sender
+// is either a peer that announces it or a foreign host.
+func (c *Coordinator) handleClaim(s *subnet, claim layer2.Claim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	s.group.HostAnswered(a)
-	r := c.routes.all[Route{Address: a, Mode: lb.AnnounceLayer2}]
+	s.group.HostAnswered(claim.Address)
+	if claim.IsAnswer {
+		s.group.RouterAnswered(claim.Address)
+	}
+
+	r := c.routes.all[Route{Address: claim.Address, Mode: lb.AnnounceLayer2}]
 	if r == nil || r.subnet != s {
 		return
 	}
 
-	if isUnique := c.duplicates.recordClaim(r, mac, c.config.Peers); isUnique {
+	if isUnique := c.duplicates.recordClaim(r, claim.MAC.String(), c.config.Peers); isUnique {
 		c.onUnique(r)
+	} else {
+		c.decide(r) // A contested address is announced.
 	}
 }
 

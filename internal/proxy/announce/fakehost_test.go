@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
@@ -80,6 +81,24 @@ func (p *process) HasDefaultRoute(family) bool {
 	return p.node.hasDefaultRoute
 }
 
+func (p *process) Router(l link) netip.Addr {
+	defer p.lock()()
+	if !p.node.hasDefaultRoute || !l.address.Contains(p.node.lan.router) {
+		return netip.Addr{}
+	}
+	return p.node.lan.router
+}
+
+func (p *process) SendDatagram(_ link, mac string, _ netip.AddrPort) error {
+	defer p.lock()()
+	for _, n := range p.node.lan.nodes {
+		if n.links[0].mac == mac {
+			n.datagrams++
+		}
+	}
+	return nil
+}
+
 func (p *process) RestrictARP(l link) error {
 	defer p.lock()()
 	if err := p.node.faults[restrictARP]; err != nil {
@@ -89,7 +108,7 @@ func (p *process) RestrictARP(l link) error {
 	return nil
 }
 
-func (p *process) OpenResponder(l link, claimed func(netip.Addr, net.HardwareAddr)) (responder, error) {
+func (p *process) OpenResponder(l link, claimed func(layer2.Claim)) (responder, error) {
 	defer p.lock()()
 	if err := p.node.faults[openResponder]; err != nil {
 		return nil, err
@@ -122,7 +141,7 @@ func (p *process) responderOn(subnet netip.Prefix) *fakeResponder {
 type fakeResponder struct {
 	process *process
 	link    link
-	claimed func(netip.Addr, net.HardwareAddr)
+	claimed func(layer2.Claim)
 	// fresh holds the owned addresses that the next Tick announces to the neighbors.
 	owned, fresh map[netip.Addr]bool
 }
@@ -168,7 +187,7 @@ func (r *fakeResponder) Tick() {
 		n.lan.clientCache[a] = n.name
 		for _, neighbor := range n.neighbors(subnet) {
 			if other := neighbor.process.responderOn(subnet); other != nil {
-				other.hear(a, r.link.mac)
+				other.hear(layer2.Claim{Address: a}, r.link.mac)
 			}
 		}
 	}
@@ -182,8 +201,9 @@ func (r *fakeResponder) Probe(a netip.Addr) bool {
 		return true
 	}
 
-	if n.lan.foreign[a] {
-		r.hear(a, foreignMAC)
+	answer := layer2.Claim{Address: a, IsAnswer: true}
+	if n.lan.foreign[a] || a == n.lan.router && !n.lostRouter && !n.lan.routerIsSilent {
+		r.hear(answer, foreignMAC)
 	}
 	for _, neighbor := range n.neighbors(subnet) {
 		l := neighbor.linkOn(subnet)
@@ -191,16 +211,16 @@ func (r *fakeResponder) Probe(a netip.Addr) bool {
 		kernelAnswers := l.address.Addr() == a
 		proxyAnswers := other != nil && other.owned[a]
 		if kernelAnswers || proxyAnswers {
-			r.hear(a, l.mac)
+			r.hear(answer, l.mac)
 		}
 	}
 	return true
 }
 
-// hear delivers a packet that says that address a is at mac.
-func (r *fakeResponder) hear(a netip.Addr, mac string) {
-	parsed, _ := net.ParseMAC(mac)
-	r.process.inbox <- func() { r.claimed(a, parsed) }
+// hear delivers a packet from the host at mac.
+func (r *fakeResponder) hear(claim layer2.Claim, mac string) {
+	claim.MAC, _ = net.ParseMAC(mac)
+	r.process.inbox <- func() { r.claimed(claim) }
 }
 
 func (r *fakeResponder) Close() {

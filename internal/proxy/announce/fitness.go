@@ -19,7 +19,7 @@ type Fitness interface {
 	Assess() (_ verdict.Verdict, addressesChanged bool)
 	Confirm(netip.Addr) bool
 	TestAll()
-	HasPort(netip.AddrPort) bool
+	HasPort(lb.Protocol, netip.AddrPort) bool
 }
 
 // faultTracker owns the monitor's verdict, and records which addresses this proxy yields because of

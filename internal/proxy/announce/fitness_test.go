@@ -50,7 +50,7 @@ func (f *fakeFitness) TestAll() {
 	clear(f.node.unnoticed)
 }
 
-func (*fakeFitness) HasPort(a netip.AddrPort) bool { return a.Port() == 80 }
+func (*fakeFitness) HasPort(_ lb.Protocol, a netip.AddrPort) bool { return a.Port() == 80 }
 
 func faults(count int, margin uint8) verdict.Finding {
 	return verdict.Finding{Impairment: verdict.Impairment{Faults: count, Margin: margin}, Cause: "a route is missing"}

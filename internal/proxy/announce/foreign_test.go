@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -101,7 +102,7 @@ func TestKernelOfSlowPeerDoesNotHideForeignHost(t *testing.T) {
 		web.AssignAddress = true
 
 		a.serveNew(web)
-		a.process.responderOn(subnet4).hear(address4, b.linkOn(subnet4).mac)
+		a.process.responderOn(subnet4).hear(layer2.Claim{Address: address4}, b.linkOn(subnet4).mac)
 		l.settle()
 		a.expectForeign(address4)
 	})

@@ -69,7 +69,7 @@ func (h *heartbeatSocket) dispatch(packet []byte, subnets []*subnet, config *Con
 }
 
 // exchangeHeartbeats advances a subnet's group by one interval. It sends the group's heartbeats, probes the
-// hosts of silent peers, and announces or withdraws addresses if their owners have changed.
+// router and the hosts of silent peers, and announces or withdraws addresses if their owners have changed.
 func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	if !s.isUsable() {
 		return
@@ -78,14 +78,15 @@ func (c *Coordinator) exchangeHeartbeats(s *subnet, local membership.Local) {
 	statusBefore := s.group.Status()
 	announcersBefore := s.group.Announcers()
 	local.HasDefaultRoute = s.defaultRoute == routed
+	local.Router = s.router
 	local.HasBGPSession = c.bgp.hasSessionFor(s.family())
 	local.Assessment = s.assessment
 	result := s.group.Tick(local)
 	for _, packet := range result.Send {
 		c.heartbeats.send(packet, c.config)
 	}
-	for _, silentPeer := range result.Probe {
-		s.responder.Probe(silentPeer)
+	for _, neighbor := range result.Probe {
+		s.responder.Probe(neighbor)
 	}
 
 	statusChanged := s.group.Status() != statusBefore

@@ -1,12 +1,12 @@
 package announce
 
 import (
-	"net"
 	"net/netip"
 	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
@@ -20,16 +20,21 @@ type host interface {
 	// WatchLinks sets changed whenever the result of Links may have changed.
 	WatchLinks(changed *atomic.Bool) (stop func(), err error)
 	HasDefaultRoute(family) bool
+	// Router returns the next hop of the default route if the host resolves it with ARP or NDP on a link.
+	// Otherwise, the result is invalid.
+	Router(link) netip.Addr
 	// RestrictARP stops the kernel from answering on a link for the addresses on lo.
 	RestrictARP(link) error
 	// OpenResponder calls claimed whenever another host on the link says that it has an address.
-	OpenResponder(l link, claimed func(netip.Addr, net.HardwareAddr)) (responder, error)
+	OpenResponder(l link, claimed func(layer2.Claim)) (responder, error)
 	// OpenSocket calls receive for each packet that arrives on a UDP port.
 	OpenSocket(port int, receive func(packet []byte)) (socket, error)
 	StartSpeaker(bgp.Global) (speaker, error)
 	NewRing(link) ring
 	// Handshakes has the contract of handshake.Count. It blocks, so it is called without the lock.
 	Handshakes(l link, mac string, to netip.AddrPort) (answered int, err error)
+	// SendDatagram has the contract of handshake.SendDatagram. It is called without the lock.
+	SendDatagram(l link, mac string, to netip.AddrPort) error
 	// DeleteRelayTablesExcept deletes the relay tables of all subnets except the given ones.
 	DeleteRelayTablesExcept(keep ...netip.Prefix) error
 }

@@ -64,6 +64,9 @@ type lan struct {
 	passwords map[string][]byte
 	// hasLeases makes the proxies renew Leases. Without it, they behave like an earlier version.
 	hasLeases bool
+	// router is the default router of the nodes that have a default route, or invalid.
+	router         netip.Addr
+	routerIsSilent bool
 
 	mu sync.Mutex
 	// foreign holds the addresses of a host that is not a proxy.
@@ -85,6 +88,11 @@ type node struct {
 	links                []link
 	isolated, firewalled bool
 	session              bgp.Session
+	lostRouter           bool
+	// isOff is like isolated, for a host without power.
+	isOff bool
+	// datagrams counts those that peers have sent through this node.
+	datagrams int
 
 	// The kernel. restricted lists the interfaces of the calls to RestrictARP.
 	faults          map[operation]error
@@ -113,6 +121,8 @@ type node struct {
 	config           *Config
 	// renewed is when the running process last renewed its Lease, if lan.hasLeases.
 	renewed time.Time
+	// taken is the last Status.Taken, which package controller saves.
+	taken []netip.Addr
 }
 
 // simulate runs a test on an empty lan.
@@ -299,7 +309,9 @@ func (n *node) linkOn(subnet netip.Prefix) link {
 	return link{}
 }
 
-func (n *node) isConnected(subnet netip.Prefix) bool { return !n.isolated && n.linkOn(subnet).up }
+func (n *node) isConnected(subnet netip.Prefix) bool {
+	return !n.isolated && !n.isOff && n.linkOn(subnet).up
+}
 
 // neighbors returns the other nodes that n reaches on a subnet.
 func (n *node) neighbors(subnet netip.Prefix) []*node {
@@ -340,6 +352,7 @@ func (n *node) start() {
 	n.renewed = time.Time{}
 	if n.config != nil {
 		p.coordinator.Configure(n.config)
+		p.coordinator.Resume(n.taken)
 	}
 	p.coordinator.Apply(frontendChanges(nil, n.frontends), n.dataplane)
 
@@ -374,6 +387,9 @@ func (n *node) stop(cause error) {
 // kill ends the process without a shutdown. The kernel keeps running.
 func (n *node) kill() {
 	p := n.process
+	if status := n.status(); status != nil {
+		n.taken = status.Taken.UnsortedList()
+	}
 	p.killed = true
 	n.process = nil
 	p.cancel(nil)
@@ -381,14 +397,18 @@ func (n *node) kill() {
 }
 
 func (n *node) powerOff() {
-	n.isolated = true
+	n.isOff = true
 	clear(n.tables)
-	n.kill()
+	if n.process != nil {
+		n.kill()
+	}
 }
 
 func (n *node) powerOn() {
-	n.isolated = false
-	n.start()
+	n.isOff = false
+	if n.process == nil {
+		n.start()
+	}
 }
 
 // serve replaces the frontends, as a new version of the configuration does.

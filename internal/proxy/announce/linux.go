@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"github.com/mdlayher/netlink"
 	rtnetlink "github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -145,9 +146,37 @@ func (linuxHost) HasDefaultRoute(f family) bool {
 	return !slices.ContainsFunc(noRoute, func(target error) bool { return errors.Is(err, target) })
 }
 
+// Router omits a router with a static neighbor entry, because that works without answering any probe.
+func (linuxHost) Router(l link) netip.Addr {
+	routes, err := rtnetlink.RouteGet(net.ParseIP(distantAddress(l.family())))
+	if err != nil || len(routes) == 0 || routes[0].LinkIndex != l.index {
+		return netip.Addr{}
+	}
+
+	router, ok := netip.AddrFromSlice(routes[0].Gw)
+	if !ok || hasStaticNeighbor(l, router.Unmap()) {
+		return netip.Addr{}
+	}
+	return router.Unmap()
+}
+
+// hasStaticNeighbor reads a single entry, because the neighbor table can have thousands.
+func hasStaticNeighbor(l link, a netip.Addr) bool {
+	request := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
+	request.AddData(&rtnetlink.Ndmsg{Family: uint8(nl.GetIPFamily(a.AsSlice())), Index: uint32(l.index)})
+	request.AddData(nl.NewRtAttr(unix.NDA_DST, a.AsSlice()))
+	replies, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGH)
+	if err != nil || len(replies) == 0 {
+		return false // There is no entry.
+	}
+
+	entry, err := rtnetlink.NeighDeserialize(replies[0])
+	return err == nil && entry.State&(unix.NUD_PERMANENT|unix.NUD_NOARP) != 0
+}
+
 func (linuxHost) RestrictARP(l link) error { return layer2.RestrictARP(l.netInterface()) }
 
-func (h linuxHost) OpenResponder(l link, claimed func(netip.Addr, net.HardwareAddr)) (responder, error) {
+func (h linuxHost) OpenResponder(l link, claimed func(layer2.Claim)) (responder, error) {
 	r, err := layer2.Listen(l.netInterface(), l.address.Addr(), h.log, claimed)
 	if err != nil {
 		return nil, err
@@ -205,4 +234,12 @@ func (linuxHost) Handshakes(l link, mac string, to netip.AddrPort) (answered int
 		return 0, err
 	}
 	return handshake.Count(handshake.Path{Interface: l.index, Via: via, From: l.address.Addr(), To: to}, monitor.PathAttempts)
+}
+
+func (linuxHost) SendDatagram(l link, mac string, to netip.AddrPort) error {
+	via, err := net.ParseMAC(mac)
+	if err != nil {
+		return err
+	}
+	return handshake.SendDatagram(handshake.Path{Interface: l.index, Via: via, From: l.address.Addr(), To: to})
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
@@ -26,10 +27,9 @@ type pathTest struct {
 // that it runs for its peers.
 type pathTests struct {
 	// mu is Coordinator.mu, because a test also uses the peer's membership.Group. It guards the maps.
-	mu sync.Locker
-	// handshakes has the contract of host.Handshakes.
-	handshakes func(l link, mac string, to netip.AddrPort) (answered int, err error)
-	log        *slog.Logger
+	mu   sync.Locker
+	host host
+	log  *slog.Logger
 
 	// awaited receives the results of this proxy's requests.
 	awaited map[pathTest]chan int
@@ -37,13 +37,13 @@ type pathTests struct {
 	serving map[string]int
 }
 
-func newPathTests(mu sync.Locker, handshakes func(link, string, netip.AddrPort) (int, error), log *slog.Logger) *pathTests {
+func newPathTests(mu sync.Locker, h host, log *slog.Logger) *pathTests {
 	return &pathTests{
-		mu:         mu,
-		handshakes: handshakes,
-		log:        log,
-		awaited:    map[pathTest]chan int{},
-		serving:    map[string]int{},
+		mu:      mu,
+		host:    h,
+		log:     log,
+		awaited: map[pathTest]chan int{},
+		serving: map[string]int{},
 	}
 }
 
@@ -91,6 +91,20 @@ func (c *Coordinator) TestPath(ctx context.Context, port netip.AddrPort, canTest
 	return c.pathTests.run(ctx, peer, port, canTest, interval)
 }
 
+// RequestDatagram implements monitor.Peers.
+func (c *Coordinator) RequestDatagram(port netip.AddrPort, canSend func(netip.Addr) bool) {
+	testers := slices.DeleteFunc(c.testersFor(port.Addr()), func(t tester) bool { return !canSend(t.address.Addr()) })
+	if len(testers) == 0 {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	peer := testers[rand.N(len(testers))]
+	request := membership.PathMessage{Address: port.Addr().As16(), Port: port.Port(), Answered: membership.WantsDatagram}
+	peer.group.SendPathMessage(peer.name, request)
+}
+
 // run asks a peer to connect through this proxy, and connects through the peer in the meantime. The
 // caller must not hold mu. run holds it while it calls heartbeatInterval.
 func (t *pathTests) run(
@@ -125,7 +139,7 @@ func (t *pathTests) run(
 }
 
 func (t *pathTests) connectThrough(l link, mac string, port netip.AddrPort) (answered int, ok bool) {
-	answered, err := t.handshakes(l, mac, port)
+	answered, err := t.host.Handshakes(l, mac, port)
 	if err != nil {
 		t.log.Debug("failed to run a path test", "port", port, "err", err)
 	}
@@ -134,7 +148,7 @@ func (t *pathTests) connectThrough(l link, mac string, port netip.AddrPort) (ans
 
 // handleMessages starts the tests that the peers on a subnet request, and delivers their results.
 // The caller must hold mu.
-func (t *pathTests) handleMessages(s *subnet, hasPort func(netip.AddrPort) bool) {
+func (t *pathTests) handleMessages(s *subnet, hasPort func(lb.Protocol, netip.AddrPort) bool) {
 	s.group.ReceivePathMessages(func(peer string, m membership.PathMessage) {
 		port := m.Destination()
 		switch {
@@ -143,22 +157,35 @@ func (t *pathTests) handleMessages(s *subnet, hasPort func(netip.AddrPort) bool)
 			case t.awaited[pathTest{peer: peer, port: port}] <- int(m.Answered):
 			default:
 			}
-		case t.serving[peer] < monitor.MaxPathTests && hasPort(port):
+		case t.serving[peer] < monitor.MaxPathTests && hasPort(protocolOf(m), port):
 			t.serving[peer]++
 			go t.serve(tester{name: peer, mac: s.peerHosts[peer].MAC, link: s.link, group: s.group}, m)
 		}
 	})
 }
 
+func protocolOf(request membership.PathMessage) lb.Protocol {
+	if request.Answered == membership.WantsDatagram {
+		return lb.UDP
+	}
+	return lb.TCP
+}
+
 // serve runs a peer's request for a path test: it connects to the port through that peer, and sends the
 // result back. If this host cannot run the test, it sends nothing, and the peer's request times out.
 func (t *pathTests) serve(peer tester, m membership.PathMessage) {
-	answered, ok := t.connectThrough(peer.link, peer.mac, m.Destination())
+	var answered int
+	var hasResult bool
+	if protocolOf(m) == lb.TCP {
+		answered, hasResult = t.connectThrough(peer.link, peer.mac, m.Destination())
+	} else if err := t.host.SendDatagram(peer.link, peer.mac, m.Destination()); err != nil {
+		t.log.Debug("failed to send a datagram for a peer", "port", m.Destination(), "err", err)
+	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.serving[peer.name]--
-	if ok {
+	if hasResult {
 		m.IsResult = true
 		m.Answered = uint8(answered)
 		peer.group.SendPathMessage(peer.name, m)

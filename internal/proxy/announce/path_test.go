@@ -14,8 +14,7 @@ import (
 
 func TestPathTestsForgetUnansweredRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		handshakes := func(link, string, netip.AddrPort) (int, error) { return 1, nil }
-		tests := newPathTests(new(sync.Mutex), handshakes, slog.New(slog.DiscardHandler))
+		tests := newPathTests(new(sync.Mutex), &process{node: &node{lan: &lan{}}}, slog.New(slog.DiscardHandler))
 		peer := tester{name: "b", group: membership.NewGroup(membership.Options{})}
 		canTest := func(netip.Prefix) bool { return true }
 		interval := func() time.Duration { return time.Second }

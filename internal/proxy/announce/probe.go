@@ -26,6 +26,9 @@ const (
 //	unverified ──▶ unique ◀──▶ contested
 //	    │            ▲
 //	    └─▶ taken ───┘
+//
+// An address that was announced before a restart goes from unverified to contested. Otherwise, a conflict that
+// the running proxies survive would leave the address without an owner.
 type probeState int
 
 const (
@@ -46,6 +49,8 @@ type probe struct {
 	foreignMAC string
 	// unanswered counts the probes since a foreign host last answered.
 	unanswered int
+	// wasAnnounced is true in the state unverified if the address has passed earlier probes.
+	wasAnnounced bool
 }
 
 func (p *probe) allowsAnnouncement() bool { return p.state == unique || p.state == contested }
@@ -54,11 +59,10 @@ func (p *probe) foundDuplicate() bool { return p.state == taken || p.state == co
 
 // recordForeignHost records that the foreign host at mac has answered for the address. See probeState.
 func (p *probe) recordForeignHost(mac string) {
-	switch p.state {
-	case unverified:
-		p.state = taken
-	case unique:
+	if p.allowsAnnouncement() || p.wasAnnounced {
 		p.state = contested
+	} else {
+		p.state = taken
 	}
 	p.foreignMAC = mac
 	p.unanswered = 0
@@ -75,6 +79,8 @@ type duplicateDetector struct {
 	probing map[*route]bool
 	// unserved holds the allocated addresses whose traffic cannot have reached this host yet.
 	unserved sets.Set[netip.Addr]
+	// takenBeforeRestart is the argument of Coordinator.Resume, or nil if that was not called.
+	takenBeforeRestart sets.Set[netip.Addr]
 	// lastRecheck is when probeAnnounced last sent probes.
 	lastRecheck time.Time
 }
@@ -109,9 +115,19 @@ func (d *duplicateDetector) recordFrontends(changes []lb.FrontendChange) {
 	}
 }
 
+// resume marks those of the first routes that the previous process has announced.
+func (d *duplicateDetector) resume(routes []*route) {
+	if d.takenBeforeRestart == nil {
+		return
+	}
+	for _, r := range routes {
+		r.probe.wasAnnounced = !d.takenBeforeRestart.Has(r.Address) && !d.unserved.Has(r.Address)
+	}
+}
+
 // restart discards the results for a route whose subnet has changed, and probes it on the new one.
 func (d *duplicateDetector) restart(r *route) {
-	r.probe = probe{}
+	r.probe = probe{wasAnnounced: r.probe.wasAnnounced || r.probe.allowsAnnouncement()}
 	if r.subnet != nil && r.Mode == lb.AnnounceLayer2 {
 		d.probing[r] = true
 	} else {
@@ -236,9 +252,14 @@ func (d *duplicateDetector) markUnique(r *route) {
 // which another host answered first. The proxy installs no rules for them, and the manager learns from the
 // status that it has allocated an address that is in use.
 func (d *duplicateDetector) describeForeign(status *Status) {
+	status.Taken = sets.New[netip.Addr]()
 	status.Foreign = sets.New[netip.Addr]()
 	var list []string
 	for r := range d.probing {
+		mayStillBeTaken := r.probe.state == unverified && d.takenBeforeRestart.Has(r.Address)
+		if r.probe.state == taken || mayStillBeTaken {
+			status.Taken.Insert(r.Address)
+		}
 		if r.probe.state == taken && d.unserved.Has(r.Address) {
 			status.Foreign.Insert(r.Address)
 			list = append(list, r.Address.String())

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
 // route is the state of one Route.
@@ -14,8 +15,10 @@ type route struct {
 	// frontends counts the frontends that use the route. Without any, the route remains only until
 	// their connections close.
 	frontends int
-	// assigned counts the frontends that add the address to the host.
-	assigned int
+	// assigned counts those that add the address to the host, and http those that serve Routes.
+	assigned, http int
+	// since is the version of the configuration in which the route last got its first frontend.
+	since membership.Version
 	// subnet is where the route is announced and relayed. It is nil if there is none.
 	subnet *subnet
 	// protocol is set while this proxy announces the route.
@@ -66,11 +69,11 @@ func newRouteTable(log *slog.Logger, metrics *Metrics, onChange func()) *routeTa
 // countFrontends counts how many frontends use each announced address after the changes, because an address
 // is announced only while it has frontends or open connections. It returns the affected routes, for which the
 // caller must decide again. A route here is an address with its announcement mode.
-func (t *routeTable) countFrontends(changes []lb.FrontendChange) []*route {
+func (t *routeTable) countFrontends(changes []lb.FrontendChange, version membership.Version) []*route {
 	var touched []*route
 	for _, change := range changes {
 		if isAnnounced(change.New) {
-			r := t.addFrontend(change.New)
+			r := t.addFrontend(change.New, version)
 			touched = append(touched, r)
 		}
 		if isAnnounced(change.Old) {
@@ -84,17 +87,21 @@ func (t *routeTable) countFrontends(changes []lb.FrontendChange) []*route {
 func isAnnounced(f *lb.Frontend) bool { return f != nil && f.Announce != "" }
 
 // addFrontend counts a frontend toward its route, creates the route if necessary, and returns it.
-func (t *routeTable) addFrontend(f *lb.Frontend) *route {
+func (t *routeTable) addFrontend(f *lb.Frontend, version membership.Version) *route {
 	r := t.ensureRoute(f)
 	r.frontends++
 	if f.AssignAddress {
 		r.assigned++
+	}
+	if f.Mode != "" {
+		r.http++
 	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends++
 	}
 
 	if r.frontends == 1 {
+		r.since = version
 		t.digest ^= r.hash()
 		delete(t.retired, r)
 	}
@@ -108,6 +115,9 @@ func (t *routeTable) removeFrontend(f *lb.Frontend) *route {
 	r.frontends--
 	if f.AssignAddress {
 		r.assigned--
+	}
+	if f.Mode != "" {
+		r.http--
 	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends--
@@ -141,6 +151,36 @@ func (t *routeTable) routesOf(a netip.Addr) []*route {
 
 func (t *routeTable) hasRouteOn(s *subnet, a netip.Addr) bool {
 	return slices.ContainsFunc(t.routesOf(a), func(r *route) bool { return r.subnet == s })
+}
+
+// addressesOn returns the addresses with frontends on a subnet, in no particular order.
+func (t *routeTable) addressesOn(s *subnet) (addresses []netip.Addr) {
+	for _, r := range t.all {
+		if r.subnet == s && r.frontends > 0 {
+			addresses = append(addresses, r.Address)
+		}
+	}
+	return addresses
+}
+
+// servedSince implements membership.Options.ServedSince.
+func (t *routeTable) servedSince(a netip.Addr) (since membership.Version) {
+	for _, r := range t.routesOf(a) {
+		if r.frontends > 0 {
+			since = r.since
+		}
+	}
+	return since
+}
+
+// isSuperseded returns the value of Status.Superseded.
+func (t *routeTable) isSuperseded() bool {
+	for _, r := range t.all {
+		if r.http > 0 && r.protocol == nil && r.subnet.isUsable() && r.subnet.group.HasSuccessor() {
+			return true
+		}
+	}
+	return false
 }
 
 // updateFailed finds the addresses all of whose frontends the data plane rejected, and reports whether they

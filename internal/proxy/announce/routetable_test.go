@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -14,12 +15,12 @@ func TestRouteTableKeepsRetiredRouteUntilItsConnectionsClose(t *testing.T) {
 	table := newRouteTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
 	web := viaLayer2(address4)
 
-	table.countFrontends([]lb.FrontendChange{{ID: web.ID, New: web}})
+	table.countFrontends([]lb.FrontendChange{{ID: web.ID, New: web}}, membership.Version{})
 	if table.digest == 0 {
 		t.Error("the digest lacks the new route")
 	}
 
-	table.countFrontends([]lb.FrontendChange{{ID: web.ID, Old: web}})
+	table.countFrontends([]lb.FrontendChange{{ID: web.ID, Old: web}}, membership.Version{})
 	if table.digest != 0 {
 		t.Error("the digest still includes the retired route")
 	}
@@ -35,7 +36,7 @@ func TestRouteTableFailsAddressOnlyIfAllFrontendsAreRejected(t *testing.T) {
 	table := newRouteTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
 	http, https := viaLayer2(address4), viaLayer2(address4)
 	https.ID.Port = 443
-	table.countFrontends([]lb.FrontendChange{{ID: http.ID, New: http}, {ID: https.ID, New: https}})
+	table.countFrontends([]lb.FrontendChange{{ID: http.ID, New: http}, {ID: https.ID, New: https}}, membership.Version{})
 	rejected := lb.Problem{Object: lb.ObjectRef{Address: address4}}
 
 	if table.updateFailed([]lb.Problem{rejected}) {

@@ -85,6 +85,7 @@ func (c *Coordinator) computeStatus() *Status {
 		routeProblem,
 		sessions.problem,
 		c.subnets.defaultRouteProblem(),
+		c.subnets.recoveryProblem(),
 		c.faults.yieldProblem(),
 		c.subnets.claimProblem(membership.Ignored),
 		c.subnets.conflictProblem(),
@@ -105,6 +106,7 @@ func (c *Coordinator) computeStatus() *Status {
 		Problem:     problem,
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
+		Superseded:  c.routes.isSuperseded(),
 	}
 	c.faults.describeYields(status, c.routes)
 	c.duplicates.describeForeign(status)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
+	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
@@ -24,6 +25,9 @@ type subnet struct {
 	// conflict describes two proxies that report the same address, or is zero.
 	conflict     Problem
 	defaultRoute defaultRoute
+	// router is the last result of host.Router.
+	router   netip.Addr
+	recovery membership.Recovery
 	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
 	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
@@ -150,6 +154,9 @@ func (c *Coordinator) reconfigureSubnet(s *subnet) {
 	case current.up != s.up:
 		s.up = current.up
 		c.log.Info("interface changed its state", "interface", s.name, "up", s.up)
+		if !s.up {
+			s.group.LinkLost()
+		}
 		c.joinGroup(s)
 	default:
 		s.configurePeers(c.options.Name, c.config)
@@ -166,7 +173,7 @@ func (c *Coordinator) closeSubnet(s *subnet) {
 }
 
 func (c *Coordinator) openResponder(s *subnet) {
-	claimed := func(a netip.Addr, mac net.HardwareAddr) { c.handleClaim(s, a, mac.String()) }
+	claimed := func(claim layer2.Claim) { c.handleClaim(s, claim) }
 	s.responder, s.responderErr = c.host.OpenResponder(s.link, claimed)
 }
 
@@ -175,12 +182,16 @@ func (c *Coordinator) openResponder(s *subnet) {
 func (c *Coordinator) joinGroup(s *subnet) {
 	s.checkDefaultRoute(c.host)
 	s.group = membership.NewGroup(membership.Options{
-		Name:    c.options.Name,
-		Key:     c.key,
-		Subnet:  s.prefix(),
-		Relay:   func(others []membership.Peer) bool { return s.syncRing(others, c.config, c.departure) },
-		Confirm: c.options.Fitness.Confirm,
-		TestAll: c.options.Fitness.TestAll,
+		Name:             c.options.Name,
+		Key:              c.key,
+		Subnet:           s.prefix(),
+		ForwardsInKernel: c.options.ForwardsInKernel,
+		Recovery:         &s.recovery,
+		Relay:            func(others []membership.Peer) bool { return s.syncRing(others, c.config, c.departure) },
+		Confirm:          c.options.Fitness.Confirm,
+		TestAll:          c.options.Fitness.TestAll,
+		Addresses:        func() []netip.Addr { return c.routes.addressesOn(s) },
+		ServedSince:      c.routes.servedSince,
 	})
 	s.configurePeers(c.options.Name, c.config)
 }

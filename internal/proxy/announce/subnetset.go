@@ -102,6 +102,18 @@ func (set *subnetSet) interfaceProblem() Problem {
 	return Problem{}
 }
 
+// recoveryProblem describes the first subnet on which the proxy waits before it takes its addresses back.
+func (set *subnetSet) recoveryProblem() Problem {
+	for _, s := range set.all {
+		if s.isUsable() && s.group.IsRecovering() {
+			return problemf(v1alpha1.ReasonYieldedToPeer,
+				"this proxy has repeatedly lost the hub, its data plane or its network on %s, so it leaves its addresses "+
+					"to the others until it has worked for a while, at most five minutes; check its logs and links", s.name)
+		}
+	}
+	return Problem{}
+}
+
 // peerProblem describes the first peer whose heartbeats are missing.
 func (set *subnetSet) peerProblem(heartbeatPort int) Problem {
 	for _, s := range set.all {

@@ -481,9 +481,9 @@ func (l *Lab) Answering(a netip.Addr) (out []*Proxy, err error) {
 	if err := l.Router.Do(func() error {
 		ifi, err := net.InterfaceByName("lan0")
 		if err == nil {
-			r, err = layer2.Listen(ifi, local, slog.Default(), func(sender netip.Addr, mac net.HardwareAddr) {
-				if sender == a {
-					macs.Store(mac.String(), true)
+			r, err = layer2.Listen(ifi, local, slog.Default(), func(claim layer2.Claim) {
+				if claim.Address == a {
+					macs.Store(claim.MAC.String(), true)
 				}
 			})
 		}

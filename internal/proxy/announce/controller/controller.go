@@ -95,8 +95,8 @@ type saved struct {
 	Key    []byte
 	Config *announce.Config
 	Leases []dhcp.Lease
-	// Foreign lists the addresses of the checkpoint that this host has never served.
-	Foreign []netip.Addr
+	// Taken and Foreign are those of announce.Status.
+	Taken, Foreign []netip.Addr
 	// FailedPaths keeps a faulty proxy from taking its addresses back when it restarts.
 	FailedPaths []lb.FrontendID
 }
@@ -158,6 +158,7 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	c.o.Monitor.RestoreFailedPaths(state.FailedPaths)
 	if state.Config != nil {
 		c.coordinator.Configure(state.Config)
+		c.coordinator.Resume(state.Taken)
 	}
 	c.dhcp.Hold(ctx, state.Leases)
 	for _, a := range state.Foreign {
@@ -288,7 +289,7 @@ func (f *follower) run(ctx context.Context) {
 		f.drainIfRemoved()
 		f.updateConfig(ctx)
 		f.updateLeases(ctx)
-		f.updateForeign()
+		f.updateDuplicates()
 		f.updateFailedPaths()
 		f.save()
 		if f.state.Config == nil && time.Since(started) > settingsTimeout {
@@ -364,9 +365,13 @@ func (f *follower) updateLeases(ctx context.Context) {
 	}
 }
 
-func (f *follower) updateForeign() {
+func (f *follower) updateDuplicates() {
 	status := f.coordinator.Status()
-	if status != nil && !status.Foreign.Equal(sets.New(f.state.Foreign...)) {
+	if status == nil {
+		return
+	}
+	if !status.Taken.Equal(sets.New(f.state.Taken...)) || !status.Foreign.Equal(sets.New(f.state.Foreign...)) {
+		f.state.Taken = status.Taken.UnsortedList()
 		f.state.Foreign = status.Foreign.UnsortedList()
 		f.unsaved = true
 	}
@@ -495,6 +500,9 @@ func (c *Controller) readPasswords(ctx context.Context, config *announce.Config)
 // watchStatus signals Changed when the coordinator's status or the host's gateways change. It also completes
 // a drain: once the proxy announces nothing and no external load balancer uses it, watchStatus asks HTTP
 // clients to reconnect, and counts the connections that remain.
+//
+// A superseded proxy asks its HTTP clients to reconnect too. Its peers relay their open connections to it, so
+// their next requests would otherwise bypass new passwords.
 func (c *Controller) watchStatus(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -504,10 +512,10 @@ func (c *Controller) watchStatus(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.coordinator.Changed():
-			if !c.coordinator.Status().Drained {
+			if s := c.coordinator.Status(); !s.Drained {
 				drainedTicks = 0
 				c.open.Store(nil)
-				c.o.HTTP.SetDraining(false)
+				c.o.HTTP.SetDraining(s.Superseded)
 			}
 			wake.Signal(c.changed)
 		case <-tick.C:

@@ -55,6 +55,30 @@ func (p Path) header() ipHeader {
 	return ipHeader{etherType: unix.ETH_P_IPV6, length: 40, ttl: 7, source: 8, addressLen: 16}
 }
 
+func (p Path) neighbor() *unix.SockaddrLinklayer {
+	neighbor := &unix.SockaddrLinklayer{Ifindex: p.Interface, Protocol: networkOrder(p.header().etherType), Halen: uint8(len(p.Via))}
+	copy(neighbor.Addr[:], p.Via)
+	return neighbor
+}
+
+// SendDatagram sends an empty UDP datagram from an unused port, and expects no answer. It requires CAP_NET_RAW.
+func SendDatagram(p Path) error {
+	reservation, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(p.From, 0)))
+	if err != nil {
+		return fmt.Errorf("reserving a source port: %w", err)
+	}
+	defer reservation.Close()
+
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return fmt.Errorf("opening a packet socket: %w", err)
+	}
+	defer unix.Close(fd)
+
+	from := netip.AddrPortFrom(p.From, reservation.LocalAddr().(*net.UDPAddr).AddrPort().Port())
+	return unix.Sendto(fd, segment.BuildDatagram(from, p.To), 0, p.neighbor())
+}
+
 // Count starts some connections at once, and returns how many were accepted. An error says nothing about the
 // path. It requires CAP_NET_RAW.
 func Count(p Path, attempts int) (answered int, err error) {
@@ -69,10 +93,8 @@ func Count(p Path, attempts int) (answered int, err error) {
 	socket := os.NewFile(uintptr(fd), "packet socket")
 	defer socket.Close()
 
-	neighbor := &unix.SockaddrLinklayer{Ifindex: p.Interface, Protocol: networkOrder(p.header().etherType), Halen: uint8(len(p.Via))}
-	copy(neighbor.Addr[:], p.Via)
 	send := func(port uint16, flags byte, sequence uint32) error {
-		return unix.Sendto(fd, segment.Build(netip.AddrPortFrom(p.From, port), p.To, flags, sequence), 0, neighbor)
+		return unix.Sendto(fd, segment.Build(netip.AddrPortFrom(p.From, port), p.To, flags, sequence), 0, p.neighbor())
 	}
 
 	pending := map[uint16]bool{}

@@ -33,7 +33,8 @@ func (p arpProtocol) read() (m message, err error) {
 		return m, err
 	}
 	if !in.SenderIP.IsUnspecified() {
-		m.sender, m.mac = in.SenderIP, in.SenderHardwareAddr
+		isAnswer := in.Operation == arp.OperationReply && in.TargetIP == p.local
+		m.claim = Claim{Address: in.SenderIP, MAC: in.SenderHardwareAddr, IsAnswer: isAnswer}
 	}
 	if in.Operation == arp.OperationRequest && in.TargetIP != in.SenderIP {
 		m.target = in.TargetIP

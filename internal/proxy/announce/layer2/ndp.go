@@ -74,7 +74,7 @@ func (p *ndpProtocol) read() (m message, err error) {
 	case *ndp.NeighborAdvertisement:
 		for _, o := range in.Options {
 			if o, ok := o.(*ndp.LinkLayerAddress); ok {
-				m.sender, m.mac = in.TargetAddress, o.Addr
+				m.claim = Claim{Address: in.TargetAddress, MAC: o.Addr, IsAnswer: in.Solicited}
 			}
 		}
 	}

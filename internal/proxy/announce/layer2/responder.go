@@ -24,11 +24,18 @@ const (
 	writeTimeout = 20 * time.Millisecond
 )
 
+// Claim is another host's statement that it has an address.
+type Claim struct {
+	Address netip.Addr
+	MAC     net.HardwareAddr
+	// IsAnswer is true if the packet answers a request of this host.
+	IsAnswer bool
+}
+
 // message is an ARP or NDP packet.
 type message struct {
-	// sender is at mac, according to the packet. Both are unset in a probe.
-	sender netip.Addr
-	mac    net.HardwareAddr
+	// claim is zero in a packet that only asks.
+	claim Claim
 	// target is the address that a request asks for. answer replies that it is at this host.
 	target netip.Addr
 	answer func() error
@@ -60,7 +67,7 @@ type Responder struct {
 
 // Listen returns a Responder for the IP family of local, an address of the interface. It requires
 // CAP_NET_RAW. It calls seen, from its own goroutine, whenever another host claims an address.
-func Listen(ifi *net.Interface, local netip.Addr, log *slog.Logger, seen func(netip.Addr, net.HardwareAddr)) (*Responder, error) {
+func Listen(ifi *net.Interface, local netip.Addr, log *slog.Logger, seen func(Claim)) (*Responder, error) {
 	listen := listenARP
 	if local.Is6() {
 		listen = listenNDP
@@ -83,7 +90,7 @@ func Listen(ifi *net.Interface, local netip.Addr, log *slog.Logger, seen func(ne
 
 // serve answers the requests for the announced addresses, and passes other hosts' claims to seen, until the
 // Responder is closed.
-func (r *Responder) serve(ownMAC string, seen func(netip.Addr, net.HardwareAddr)) {
+func (r *Responder) serve(ownMAC string, seen func(Claim)) {
 	for {
 		m, err := r.protocol.read()
 		switch {
@@ -97,8 +104,8 @@ func (r *Responder) serve(ownMAC string, seen func(netip.Addr, net.HardwareAddr)
 			r.logFailure(m.answer())
 		}
 		r.mu.Unlock()
-		if m.mac != nil && m.mac.String() != ownMAC {
-			seen(m.sender, m.mac)
+		if m.claim.MAC != nil && m.claim.MAC.String() != ownMAC {
+			seen(m.claim)
 		}
 	}
 }

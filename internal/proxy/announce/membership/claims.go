@@ -109,11 +109,14 @@ func (g *Group) updateClaim(local Local) {
 		g.claim = Claim{}
 	}
 
-	successor := g.peerWithHub(local)
-	if successor != nil && g.claim.Reaction != Followed && local.Status != Stopped {
-		g.claim = Claim{Kind: ClaimHasHub, Peer: successor.Name, Reaction: Followed}
+	g.successor = g.peerWithHub(local)
+	if g.successor != nil && g.claim.Reaction != Followed && local.Status != Stopped {
+		g.claim = Claim{Kind: ClaimHasHub, Peer: g.successor.Name, Reaction: Followed}
 	}
 }
+
+// HasSuccessor reports whether this proxy has lost the hub, and a peer has kept it.
+func (g *Group) HasSuccessor() bool { return g.successor != nil }
 
 // contact returns the state of this proxy's contact with the hub. After a start from the checkpoint, that is
 // Unconfirmed, and the proxy cannot know which changes it has missed. contact then returns Late for up to

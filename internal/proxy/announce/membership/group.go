@@ -8,8 +8,12 @@
 // A Group does no I/O and has no clock. It counts calls to Tick, so a proxy that was stalled does
 // not mistake its peers for dead.
 //
-// Start reading at Group.Tick and Group.Owner. yield.go moves single addresses to a fitter proxy, and claims.go
-// handles a proxy that has lost the hub.
+// Start reading at Group.Tick and Group.Owner. A proxy changes the owners only through what it says about
+// itself: status.go gives up all of its addresses, and yield.go single ones. claims.go and router.go find out
+// that it has lost the hub or its router.
+//
+// Proxies of different versions must compute the same owners from the same heartbeats, so never change
+// Group.Candidates.
 package membership
 
 import (
@@ -34,7 +38,7 @@ const (
 	// Starting means that the proxy is still contacting its peers.
 	Starting Status = iota
 	Ready
-	// Degraded means that the proxy cannot apply its configuration, or lacks a default route that a peer has.
+	// Degraded means that the proxy cannot apply its configuration, or cannot reach a router that a peer can.
 	Degraded
 	// Stale means that the proxy cannot reach the hub, and that a peer can or has other, newer addresses.
 	Stale
@@ -86,10 +90,10 @@ func (v Version) before(other Version) bool {
 type Local struct {
 	// Status is Ready, Degraded, Draining or Stopped.
 	Status Status
-	// ForwardsInKernel is true if the host keeps forwarding without the process.
-	ForwardsInKernel bool
 	// HasDefaultRoute refers to the IP family of the subnet.
 	HasDefaultRoute bool
+	// Router is the next hop of the default route, or invalid if that need not answer probes on this subnet.
+	Router netip.Addr
 	// HasBGPSession is true if an established session carries the IP family of the subnet.
 	HasBGPSession bool
 	// Digest identifies the set of addresses in the configuration.
@@ -130,7 +134,7 @@ type peer struct {
 	// hasBGPSession outlasts a restart of the peer, like its status.
 	hasBGPSession bool
 	// forwards is true if the peer's kernel forwards with a current configuration. It outlasts a restart of
-	// the peer for up to slowRestartHold.
+	// the peer for up to slowRestartHold. A starting proxy presumes it of every host that is up.
 	forwards bool
 	// relays is true if the peer's host belongs in the ring.
 	relays bool
@@ -223,6 +227,10 @@ type Options struct {
 	Name   string
 	Key    *ecdh.PrivateKey
 	Subnet netip.Prefix
+	// ForwardsInKernel is true if the host keeps forwarding without the process.
+	ForwardsInKernel bool
+	// Recovery must be the same for all successive Groups of the subnet.
+	Recovery *Recovery
 	// Relay installs a ring of this proxy and the given peers, and reports whether this host now
 	// relays packets. The first peer is the next hop. It is called on every Tick once the peers are
 	// known.
@@ -233,6 +241,10 @@ type Options struct {
 	// TestAll starts tests of all addresses. From the next Tick on, the Assessment counts their parts as
 	// unchecked until the results are known.
 	TestAll func()
+	// Addresses returns the addresses that this proxy serves on the subnet.
+	Addresses func() []netip.Addr
+	// ServedSince returns the Version from which this proxy has served an address without interruption.
+	ServedSince func(netip.Addr) Version
 }
 
 // member is a proxy that can announce.
@@ -278,11 +290,16 @@ type Group struct {
 	// fenceTicks counts the ticks for which a peer has said that this proxy is fenced.
 	fenceTicks int
 	claim      Claim
+	// successor is the peer that has kept the hub while this proxy has lost it, or nil.
+	successor *peer
+	router    router
+	// setback is the result of currentSetback in the last tick.
+	setback Status
 	// wasCurrent is true if the peers have kept this proxy's addresses for it while it restarted.
 	wasCurrent bool
-	// offersUntil is the age until which a draining proxy offers to keep addresses, because it has just been
-	// the only one left.
-	offersUntil int
+	// standsInUntil is the age until which a draining proxy counts as standing in for its peers, because it has
+	// just been the only one left. It must not hand an address back before a peer serves it as well.
+	standsInUntil int
 
 	// assessed is true once this proxy has compared itself with its peers, which it did at age assessedAt.
 	assessed   bool
@@ -305,6 +322,7 @@ type Group struct {
 func NewGroup(o Options) *Group {
 	g := &Group{options: o, histories: map[netip.Addr]*history{}}
 	g.self.Session = rand.Uint64() | 1 // 0 stands for no session.
+	g.self.ForwardsInKernel = o.ForwardsInKernel
 	return g
 }
 
@@ -381,8 +399,9 @@ func (g *Group) newPeer(config Peer) (*peer, error) {
 		Peer:       config,
 		sendKey:    sendKey,
 		receiveKey: receiveKey,
-		// At startup, assume that a live host relays even if its process is stopped.
-		relays: !g.discovered || slices.Contains(g.ring, config.Name),
+		// At startup, assume that a live host relays and forwards even if its process is stopped.
+		relays:   !g.discovered || slices.Contains(g.ring, config.Name),
+		forwards: !g.discovered && g.options.ForwardsInKernel,
 	}, nil
 }
 
@@ -490,9 +509,14 @@ func (g *Group) Tick(local Local) Result {
 	g.age++
 	for _, p := range g.peers {
 		wasSlow := p.restartsSlowly()
+		wasUnheard := p.isSilent() && !p.hostIsDead()
 		p.tick(g.ticks(restartHold), g.ticks(slowRestartHold))
 		if p.restartsSlowly() != wasSlow {
 			g.reviewDue = true
+		}
+		// A peer whose heartbeats were blocked has announced all addresses, so clients may still use its host.
+		if wasUnheard && p.hostIsDead() {
+			g.mustRepeat = true
 		}
 	}
 
@@ -502,6 +526,7 @@ func (g *Group) Tick(local Local) Result {
 	if g.discovered {
 		g.updateRing()
 	}
+	routerProbeIsDue := g.watchRouter(local.Router)
 	g.updateReports(local.Assessment)
 	g.updateSelf(local)
 
@@ -512,9 +537,12 @@ func (g *Group) Tick(local Local) Result {
 		g.mustRepeat = false
 	}
 	if g.self.Status == Draining && slices.Contains(g.announcers, g.options.Name) {
-		g.offersUntil = g.age + g.ticks(offerDelay)
+		g.standsInUntil = g.age + g.ticks(offerDelay)
 	}
 	result.Send, result.Probe = g.contactPeers()
+	if routerProbeIsDue {
+		result.Probe = append(result.Probe, local.Router)
+	}
 	return result
 }
 
@@ -603,42 +631,6 @@ func (g *Group) peersHaveSameRing() bool {
 	return true
 }
 
-// updateSelf sets what this proxy's heartbeats say about it. A starting proxy stays in status Starting until
-// it knows its peers, they have its ring and its reports, and it has their displaced flows. Each wait has a
-// timeout.
-func (g *Group) updateSelf(local Local) {
-	g.self.ForwardsInKernel = local.ForwardsInKernel
-	g.self.HasDefaultRoute = local.HasDefaultRoute
-	g.self.Digest = local.Digest
-	g.self.Version = local.Version
-	g.self.extension = extensionFor(local)
-
-	g.updateClaim(local)
-
-	status := g.fitness(local)
-	joined := g.discovered && g.settling == 0 && g.peersKnowReports() && !local.AwaitsFlows
-	stillStarting := g.self.Status == Starting && !joined
-	if status == Stopped || !stillStarting {
-		g.self.Status = status
-	}
-}
-
-// fitness returns the local status, lowered if this proxy follows a peer's claim or lacks a default route
-// that a peer has.
-func (g *Group) fitness(local Local) Status {
-	followed := g.claim.Reaction == Followed
-	switch {
-	case followed && g.claim.Kind == ClaimFenced:
-		return Stopped
-	case followed:
-		return max(local.Status, Stale)
-	case g.LacksDefaultRoute():
-		return max(local.Status, Degraded)
-	default:
-		return local.Status
-	}
-}
-
 // updateMembers recomputes the proxies that can announce, from which the owners follow. It reports whether
 // they or the addresses that they yield have changed.
 func (g *Group) updateMembers() (changed bool) {
@@ -717,7 +709,7 @@ func (g *Group) RingIsIncomplete() bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.Fenced && !p.relays })
 }
 
-// LacksDefaultRoute reports whether a peer has a default route and this proxy does not.
+// LacksDefaultRoute reports whether a peer has a default route, while this proxy has none or has lost its router.
 func (g *Group) LacksDefaultRoute() bool {
 	hasRoute := func(p *peer) bool { return p.isMember() && p.last.HasDefaultRoute }
 	return g.age > 0 && !g.self.HasDefaultRoute && slices.ContainsFunc(g.peers, hasRoute)

@@ -34,7 +34,7 @@ func newNetwork(t testing.TB, names ...string) (w network) {
 		}
 		w = append(w, &node{
 			Peer: Peer{Name: name, PublicKey: key.PublicKey().Bytes(), Address: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})},
-			key:  key, local: Local{Status: Ready, ForwardsInKernel: true, Assessment: &Assessment{}},
+			key:  key, local: Local{Status: Ready, Assessment: &Assessment{}},
 		})
 	}
 	for _, n := range w {
@@ -53,7 +53,16 @@ func (w network) start(n *node) {
 		return true
 	}
 	n.stopped = false
-	n.Group = NewGroup(Options{Name: n.Name, Key: n.key, Subnet: subnet, Relay: relay, TestAll: func() {}})
+	n.Group = NewGroup(Options{
+		Name:             n.Name,
+		Key:              n.key,
+		Subnet:           subnet,
+		ForwardsInKernel: true,
+		Recovery:         &Recovery{},
+		Relay:            relay,
+		TestAll:          func() {},
+		Addresses:        func() []netip.Addr { return nil },
+	})
 	w.configure(n)
 }
 
@@ -135,7 +144,7 @@ func TestRestartMovesNothing(t *testing.T) {
 func TestStoppedProcessStaysInRing(t *testing.T) {
 	for inKernel, ticks := range map[bool]int{true: 31, false: 4} {
 		w := newNetwork(t, "a", "b", "c")
-		w[0].local.ForwardsInKernel = inKernel
+		w[0].self.ForwardsInKernel = inKernel
 		w.tick(1)
 		w[0].stopped = true
 		w.tick(ticks)

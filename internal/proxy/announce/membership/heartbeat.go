@@ -9,8 +9,6 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-
-	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
 // Reasons for which Group.Receive drops a packet.
@@ -50,24 +48,16 @@ const (
 	flagBGPSession = 1 << 0
 	// flagPathTests means that the sender answers PathMessages.
 	flagPathTests = 1 << 1
-	// flagHasHub means that the sender's contact with the hub is verdict.Current.
+	// flagHasHub means that the sender's contact with the hub is verdict.Current, and that it is not recovering.
 	flagHasHub = 1 << 2
 	// flagRecipientIsStale reminds a restarted proxy that it had lost the hub.
 	flagRecipientIsStale = 1 << 3
+	// flagRouterAnswers means that the sender's default router answers its probes.
+	flagRouterAnswers = 1 << 4
+	// flagIsLeaving means that the sender is draining, and offers to take only the addresses that the
+	// recipient cannot serve at all.
+	flagIsLeaving = 1 << 5
 )
-
-// extensionFor returns the flags that follow the fixed part of this proxy's heartbeats. They tell the peers
-// that it answers path tests, and whether it has a BGP session and current contact with the hub.
-func extensionFor(local Local) []byte {
-	flags := byte(flagPathTests)
-	if local.HasBGPSession {
-		flags |= flagBGPSession
-	}
-	if local.Contact == verdict.Current {
-		flags |= flagHasHub
-	}
-	return []byte{flags}
-}
 
 func (h heartbeat) hasFlag(flag byte) bool { return len(h.extension) > 0 && h.extension[0]&flag != 0 }
 

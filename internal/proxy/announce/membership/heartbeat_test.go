@@ -17,7 +17,7 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 			Ring: 5, View: 6, Digest: 7, Version: Version{Epoch: 8, ResourceVersion: 9},
 			Reports: 10, ReportsAck: 11, Page: keyRange{Through: lastKey()},
 		},
-		extension: extensionFor(Local{HasBGPSession: true}),
+		extension: []byte{flagPathTests | flagBGPSession},
 		reports:   []report{{Key: addressKey{12}, Stance: rejecting, Faults: 13, Margin: 14, Reserved: true}},
 	}
 	want := strings.Join(strings.Fields(`
@@ -36,7 +36,7 @@ func TestHeartbeatLayoutIsStable(t *testing.T) {
 }
 
 func TestFullHeartbeatFitsInPacket(t *testing.T) {
-	full := heartbeat{reports: make([]report, reportsPerPage), extension: extensionFor(Local{})}
+	full := heartbeat{reports: make([]report, reportsPerPage), extension: []byte{flagPathTests}}
 	busy := peer{outbox: make([]PathMessage, maxQueuedMessages)}
 	full.extension = append(full.extension, busy.takeOutbox()...)
 	if size := len(key{}.seal(full)); size > MaxPacketSize {

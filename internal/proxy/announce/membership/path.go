@@ -17,9 +17,13 @@ type PathMessage struct {
 	Address  [16]byte
 	Port     uint16
 	IsResult bool
-	// Answered counts the handshakes that succeeded.
+	// Answered counts the handshakes that succeeded. In a request, it is 0 or WantsDatagram.
 	Answered uint8
 }
+
+// WantsDatagram makes a PathMessage a request for a UDP datagram, which has no result. A peer of an earlier
+// version tests the TCP port instead, if that exists.
+const WantsDatagram = 0xff
 
 // Destination returns the load balancer port to test.
 func (m PathMessage) Destination() netip.AddrPort {

@@ -10,6 +10,9 @@ package membership
 //
 // A starting proxy has yet to show that it works, so it yields without an offer. Its peers then test their
 // own paths, because the fault may be that of the targets.
+//
+// A peer with a lower status normally gets no addresses. It does if this proxy cannot serve them at all: old
+// rules, or a drain that has to wait, are better than an outage.
 
 import (
 	"maps"
@@ -23,11 +26,8 @@ import (
 )
 
 const (
-	// A proxy takes an address back after it has been fit for minReturnDelay. The delay doubles, up to
-	// maxReturnDelay, if the proxy has to yield again within relapseWindow.
+	// minReturnDelay is how long a proxy must have been fit before it first takes an address back. See damper.
 	minReturnDelay = 5 * time.Second
-	maxReturnDelay = 5 * time.Minute
-	relapseWindow  = 10 * time.Minute
 	// offerDelay is how long a proxy makes no offer after one of its faults has ended. A peer with the
 	// same fault may need that long to notice.
 	offerDelay = 7 * time.Second
@@ -70,10 +70,7 @@ type history struct {
 	yields bool
 	// worstFaults is the highest number of faults since the proxy began to yield.
 	worstFaults int
-	// returnAt is when the proxy stops yielding if it stays fit, or 0 if it is not fit.
-	returnAt int
-	// returns counts how often the proxy has taken the address back. It is reset at forgetAt.
-	returns, forgetAt int
+	damper      damper
 }
 
 // rivals summarizes the peers' reports of an address.
@@ -112,17 +109,24 @@ func (g *Group) rivalsFor(a netip.Addr, own verdict.Impairment) rivals {
 			out.mostFaults = max(out.mostFaults, faults)
 		}
 
-		// An outdated peer may forward the address to its previous tenant.
-		if p.status != Ready && p.status != Draining {
+		isFit := p.status == Ready || p.status == Draining
+		isLastResort := g.assessment.Unusable[a] && g.knowsAddress(p, a)
+		if !isFit && !isLastResort {
 			continue
 		}
 		out.fewestFaults = min(out.fewestFaults, faults)
 		out.anyReady = out.anyReady || p.status == Ready
-		if r.Stance == offering {
+		if r.Stance == offering && (isLastResort || !p.last.hasFlag(flagIsLeaving)) {
 			out.bestOffer = min(out.bestOffer, faults)
 		}
 	}
 	return out
+}
+
+// knowsAddress reports whether a peer's configuration has the present use of an address. A peer with an older
+// one may lack the address, or forward it to its previous tenant.
+func (g *Group) knowsAddress(p *peer, a netip.Addr) bool {
+	return !p.last.Version.before(g.options.ServedSince(a))
 }
 
 // updateReports decides what this proxy does about each address that it or a peer does not fully serve. It
@@ -144,9 +148,15 @@ func (g *Group) updateReports(assessment *Assessment) {
 		r := g.review(a, h)
 		if r.Stance != serving || r.Faults > 0 {
 			reports[a] = r
-		} else if g.age >= max(h.offerAfter, h.retestAfter, h.forgetAt) {
+		} else if g.age >= max(h.offerAfter, h.retestAfter, h.damper.forgetAt) {
 			delete(g.histories, a)
 		}
+	}
+	for _, a := range g.leftToLastResorts() {
+		r := reports[a]
+		r.Key = a.As16()
+		r.Stance = max(r.Stance, yielding)
+		reports[a] = r
 	}
 	for _, a := range assessment.Rejected {
 		reports[a] = report{Key: a.As16(), Stance: rejecting}
@@ -159,6 +169,25 @@ func (g *Group) updateReports(assessment *Assessment) {
 		g.assessed = true
 		g.assessedAt = g.age
 	}
+}
+
+// leftToLastResorts returns the addresses that a proxy without a router yields to peers whose status is no
+// better. By status alone, it would get those addresses, although only the peers can serve them.
+func (g *Group) leftToLastResorts() []netip.Addr {
+	if g.self.Status != Degraded || !g.LacksDefaultRoute() {
+		return nil
+	}
+	peers := slices.DeleteFunc(slices.Clone(g.peers), func(p *peer) bool {
+		return !p.isMember() || p.status < Degraded || !p.last.HasDefaultRoute
+	})
+	if len(peers) == 0 {
+		return nil
+	}
+
+	return slices.DeleteFunc(g.options.Addresses(), func(a netip.Addr) bool {
+		serves := func(p *peer) bool { return p.reports.of(a).isCandidate() && g.knowsAddress(p, a) }
+		return !slices.ContainsFunc(peers, serves)
+	})
 }
 
 // mayAssess reports whether a starting proxy knows enough to compare itself with its peers: it has the
@@ -235,12 +264,13 @@ func (g *Group) review(a netip.Addr, h *history) report {
 	if g.isRestarting() {
 		startMargin = rivals.margin
 	}
-	awaitsPeer := h.yields && g.assessment.Unusable[a] && g.fitterPeerRestartsSlowly(a, own)
+	isUnproven := g.assessment.Unusable[a] || own.Unchecked > 0
+	awaitsPeer := (h.yields || !g.assessed) && isUnproven && g.fitterPeerRestartsSlowly(a, unproven)
 	switch {
 	case awaitsPeer:
-		h.returnAt = 0
+		g.yield(h, unproven)
 	case h.yields && own.NeedsTraffic && rivals.anyReady && rivals.fewestFaults == 0:
-		h.returnAt = 0
+		h.damper.interrupt()
 	case h.yields:
 		g.considerReturn(h, unproven, rivals)
 	case !g.assessed && rivals.fewestFaults <= unproven-startMargin:
@@ -267,11 +297,12 @@ func (g *Group) review(a netip.Addr, h *history) report {
 	return r
 }
 
-// fitterPeerRestartsSlowly reports whether the kernel of a former member serves an address better than this proxy.
-func (g *Group) fitterPeerRestartsSlowly(a netip.Addr, own verdict.Impairment) bool {
+// fitterPeerRestartsSlowly reports whether the kernel of a peer without a process serves an address with fewer
+// faults than this proxy has.
+func (g *Group) fitterPeerRestartsSlowly(a netip.Addr, faults int) bool {
 	return slices.ContainsFunc(g.peers, func(p *peer) bool {
 		r := p.reports.of(a)
-		return p.restartsSlowly() && r.isCandidate() && int(r.Faults) < own.Faults
+		return p.restartsSlowly() && r.isCandidate() && int(r.Faults) < faults
 	})
 }
 
@@ -282,12 +313,9 @@ func (g *Group) isRestarting() bool {
 
 // yield starts to leave an address to the peers. faults is the number of faults that caused this.
 func (g *Group) yield(h *history, faults int) {
-	if g.age >= h.forgetAt {
-		h.returns = 0
-	}
 	h.yields = true
 	h.worstFaults = faults
-	h.returnAt = 0
+	h.damper.leave(g.age)
 }
 
 // considerReturn decides whether a yielding proxy takes an address back. It does so at once if all peers that
@@ -297,17 +325,14 @@ func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 	h.worstFaults = max(h.worstFaults, faults)
 	// A fault that a draining peer has too must not block its drain.
 	mayReturn := (faults < h.worstFaults || !rivals.anyReady) && faults <= rivals.fewestFaults
+	delay := backoff.Exponential(minReturnDelay, maxReturnDelay, h.damper.returns)
 	switch {
 	case rivals.fewestFaults >= faults+rivals.margin:
 		h.yields = false
 	case !mayReturn:
-		h.returnAt = 0
-	case h.returnAt == 0:
-		h.returnAt = g.age + g.ticks(backoff.Exponential(minReturnDelay, maxReturnDelay, h.returns))
-	case g.age >= h.returnAt:
+		h.damper.interrupt()
+	case h.damper.tryReturn(g.age, g.ticks(delay), g.ticks(relapseWindow)):
 		h.yields = false
-		h.returns++
-		h.forgetAt = g.age + g.ticks(relapseWindow)
 	}
 }
 
@@ -315,11 +340,8 @@ func (g *Group) considerReturn(h *history, faults int, rivals rivals) {
 // confirms with new tests that it does not have those faults too, and does so again if the peer's faults
 // increase.
 func (g *Group) considerOffer(a netip.Addr, h *history, rivals rivals) {
-	// A draining proxy takes no further addresses. But if it has stood in for a failed peer, it must not
-	// hand them back before that peer serves them.
-	isLeaving := g.self.Status == Draining && g.age > g.offersUntil
 	switch {
-	case h.yields || g.age < h.offerAfter || isLeaving:
+	case h.yields || g.age < h.offerAfter:
 		h.offeredAgainst = 0
 	case rivals.mostFaults <= h.offeredAgainst:
 		h.offeredAgainst = rivals.mostFaults
@@ -347,5 +369,5 @@ func (g *Group) Yields(a netip.Addr) bool { return g.reports.of(a).Stance == yie
 
 // HasFitterPeer reports whether a peer has fewer faults with an address than this proxy.
 func (g *Group) HasFitterPeer(a netip.Addr) bool {
-	return g.rivalsFor(a, verdict.Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
+	return g.assessed && g.rivalsFor(a, verdict.Impairment{}).fewestFaults < int(g.reports.of(a).Faults)
 }
