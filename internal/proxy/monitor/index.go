@@ -80,6 +80,8 @@ type pool struct {
 	movable bool
 	// hasPathTest is true if a path test can show whether the host's firewall drops the pool's connections.
 	hasPathTest bool
+	// udpPort is an announced UDP port that uses the pool and that peers may test, or nil.
+	udpPort *lb.Frontend
 	// user names a LoadBalancer or Route that uses the pool.
 	user string
 	// whenUnhealthy is the Finding if no target is usable. It is formatted in advance to keep Assess fast.
@@ -325,6 +327,9 @@ func (x *index) addFrontend(f *lb.Frontend) {
 		p.movable = p.movable || isMovable(f)
 		pools = append(pools, p)
 		b.pools = append(b.pools, share.Backend.Pool)
+		if f.ID.Protocol == lb.UDP && f.Announce != "" && !p.NoProbes {
+			p.udpPort = f
+		}
 		if f.ID.Protocol == lb.TCP && f.Forwarding != lb.ForwardDirect { // Direct forwarding needs no node port.
 			p.acceptsTCP = true
 			p.hasPathTest = p.hasPathTest || f.Announce != "" && !p.NoProbes

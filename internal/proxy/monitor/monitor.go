@@ -130,6 +130,8 @@ type Monitor struct {
 	// peers is nil without an announcer.
 	peers Peers
 	paths map[lb.Socket]*pathState
+	// silentSince holds the layer 4 ports whose steady connections have recently stopped.
+	silentSince map[lb.Socket]time.Time
 
 	// lastPathFaults is the data plane's last result, and pathFaults the part that it has reported twice
 	// in a row. A single report may be a handshake in progress.
@@ -151,6 +153,11 @@ type Monitor struct {
 	findings map[netip.Addr]verdict.Finding
 	// outdated is true if findings must be recomputed.
 	outdated bool
+	// findingsChanged is true if findings differs from the last result of Assess.
+	findingsChanged bool
+	// proved holds the addresses behind external load balancers that have had neither faults nor unchecked parts,
+	// and no fault since.
+	proved map[netip.Addr]bool
 	// impaired is the part of findings that belongs in the Proxy's status. onImpaired, if set, is called when it changes.
 	impaired   []v1alpha1.ImpairedAddress
 	onImpaired func()
@@ -165,6 +172,8 @@ func New(o Options) *Monitor {
 		ports:          map[lb.Socket]*port{},
 		externalPorts:  map[lb.Socket]*port{},
 		paths:          map[lb.Socket]*pathState{},
+		silentSince:    map[lb.Socket]time.Time{},
+		proved:         map[netip.Addr]bool{},
 		tenants:        map[lb.TenantID]*tenant{},
 		users:          map[netip.Addr][]*tenant{},
 		confirmedDrops: map[dataplane.PoolRef]bool{},
@@ -186,6 +195,9 @@ func (m *Monitor) Update(config *lb.Config, rejected []lb.Problem) {
 	m.outdated = m.outdated || config != m.config || !slices.Equal(rejected, m.rejected)
 	m.config = config
 	m.rejected = rejected
+	if isFirst {
+		m.testExternalPools()
+	}
 	m.mu.Unlock()
 
 	// The kernel remembers the faults from before a restart. They must count before the proxy announces.
@@ -210,11 +222,12 @@ func (m *Monitor) LeaseRenewed(sent time.Time) {
 	m.renewed = sent
 }
 
-// ImpairedAddresses returns the part of the last verdict that concerns external load balancers. The result
-// is immutable.
+// ImpairedAddresses returns the part of the verdict that concerns external load balancers. It reflects the
+// last call to Update, so that a proxy's first status does not pass for a proof. The result is immutable.
 func (m *Monitor) ImpairedAddresses() []v1alpha1.ImpairedAddress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.refreshFindings()
 	return m.impaired
 }
 
@@ -237,6 +250,7 @@ func (m *Monitor) Run(ctx context.Context, onImpaired func()) {
 		}
 
 		m.watchEntries()
+		m.retryDroppedUDP()
 		m.startPathTests(ctx)
 		if m.hasPathTests() {
 			m.readRefusals()
@@ -299,13 +313,9 @@ func (m *Monitor) Assess() (_ verdict.Verdict, addressesChanged bool) {
 	for _, t := range m.tenants {
 		m.startDueTests(t)
 	}
-	if m.outdated {
-		previous := m.findings
-		m.findings = m.assessAddresses()
-		m.outdated = false
-		addressesChanged = !maps.Equal(previous, m.findings)
-		m.updateImpaired()
-	}
+	m.refreshFindings()
+	addressesChanged = m.findingsChanged
+	m.findingsChanged = false
 
 	v := verdict.Verdict{Fitness: m.fitness, Addresses: m.findings}
 	if m.followsHub && !m.renewed.IsZero() {
@@ -314,13 +324,37 @@ func (m *Monitor) Assess() (_ verdict.Verdict, addressesChanged bool) {
 	return v, addressesChanged
 }
 
+func (m *Monitor) refreshFindings() {
+	if !m.outdated {
+		return
+	}
+
+	previous := m.findings
+	m.findings = m.assessAddresses()
+	m.outdated = false
+	m.findingsChanged = m.findingsChanged || !maps.Equal(previous, m.findings)
+	m.updateImpaired()
+}
+
 // updateImpaired recomputes which addresses behind external load balancers this proxy does not fully serve,
 // and calls m.onImpaired if they have changed. A proxy cannot yield such an address to a peer by itself, so
 // it lists them in its status, which the external load balancers follow.
+//
+// Once the proxy has proved that it serves an address, further backends are not listed as unchecked. Each new
+// Route would otherwise make the manager review every external load balancer.
 func (m *Monitor) updateImpaired() {
-	impaired := verdict.ToStatus(m.findings, func(a netip.Addr) bool {
-		return slices.ContainsFunc(m.users[a], func(t *tenant) bool { return t.external[a] })
-	})
+	proved := map[netip.Addr]bool{}
+	external := map[netip.Addr]bool{}
+	for _, t := range m.tenants {
+		for a := range t.external {
+			f := m.findings[a]
+			external[a] = true
+			proved[a] = f.Faults == 0 && (m.proved[a] || !f.IsUnchecked())
+		}
+	}
+	m.proved = proved
+
+	impaired := verdict.ToStatus(m.findings, func(a netip.Addr) bool { return external[a] && !proved[a] })
 	if slices.Equal(impaired, m.impaired) {
 		return
 	}

@@ -49,6 +49,8 @@ type env struct {
 	// path is the result of path tests, and probed lists their ports.
 	path   PathResult
 	probed []netip.AddrPort
+	// datagrams lists the ports of the calls to RequestDatagram.
+	datagrams []netip.AddrPort
 	// announces is true if the proxy announces all addresses.
 	announces bool
 }
@@ -109,6 +111,10 @@ func (e *env) TestPath(_ context.Context, port netip.AddrPort, canTest func(neti
 	defer e.mu.Unlock()
 	e.probed = append(e.probed, port)
 	return e.path, canTest(netip.MustParsePrefix("192.0.2.200/24"))
+}
+
+func (e *env) RequestDatagram(port netip.AddrPort, _ func(netip.Addr) bool) {
+	e.change(func() { e.datagrams = append(e.datagrams, port) })
 }
 
 func (e *env) Announces(netip.Addr) bool {

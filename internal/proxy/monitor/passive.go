@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -241,4 +242,5 @@ func (m *Monitor) readTraffic(c counters) {
 	}
 	m.metrics.setFailing(m.traffic.failing, next.failing)
 	m.traffic = next
+	m.trackSilence(time.Now())
 }

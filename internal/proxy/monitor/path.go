@@ -5,6 +5,7 @@ package monitor
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -25,7 +26,8 @@ const (
 	disputedPathTests = 3
 	// unansweredPathTests take about as long as failureGrace, so that a more specific cause is found first.
 	unansweredPathTests = 10
-	// pathMemory is how long a result counts if no peer repeats the test.
+	// pathMemory is how long a result counts if no peer repeats the test, and how long a port that has fallen
+	// silent stays suspect.
 	pathMemory = time.Minute
 )
 
@@ -36,6 +38,9 @@ type Peers interface {
 	// TestPath blocks for a few seconds at most. It returns false if no peer took part. canTest reports whether a
 	// proxy with the given address and subnet can stand in for a client.
 	TestPath(ctx context.Context, port netip.AddrPort, canTest func(netip.Prefix) bool) (PathResult, bool)
+	// RequestDatagram asks a peer that canSend accepts to send an empty datagram to a UDP port through this
+	// proxy. It does not block.
+	RequestDatagram(port netip.AddrPort, canSend func(netip.Addr) bool)
 }
 
 // PathResult counts the handshakes that were answered through this proxy, and through its peer.
@@ -187,11 +192,41 @@ func (p *port) allowsProbes() bool {
 // SetPeers enables path tests. Call it before Run.
 func (m *Monitor) SetPeers(peers Peers) { m.peers = peers }
 
-// HasPort reports whether a load balancer has this TCP port. Peers can request tests only of such ports.
-func (m *Monitor) HasPort(a netip.AddrPort) bool {
+// HasPort reports whether a load balancer has this TCP or UDP port. Peers can request tests only of such ports.
+func (m *Monitor) HasPort(protocol lb.Protocol, a netip.AddrPort) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ports[lb.Socket{Address: a.Addr(), Protocol: lb.TCP, Port: a.Port()}] != nil
+	socket := lb.Socket{Address: a.Addr(), Protocol: protocol, Port: a.Port()}
+	if protocol == lb.TCP {
+		return m.ports[socket] != nil
+	}
+
+	hasPort := func(t *tenant) bool {
+		return slices.ContainsFunc(t.backends[a.Addr()], func(b backend) bool { return b.port == socket })
+	}
+	return slices.ContainsFunc(m.users[a.Addr()], hasPort)
+}
+
+// retryDroppedUDP has a peer send a datagram to each UDP pool whose flows the host's firewall has dropped. A
+// proxy that has yielded the address has no clients, so the data plane would not notice a repair. Only the first
+// datagram after the repair reaches a target.
+func (m *Monitor) retryDroppedUDP() {
+	m.mu.Lock()
+	var ports []*lb.Frontend
+	for ref, fault := range m.pathFaults {
+		t := m.tenants[ref.Tenant]
+		if t == nil || fault != dataplane.ForwardDropped {
+			continue
+		}
+		if p := t.pools[ref.Pool]; p != nil && p.udpPort != nil && !p.hasPathTest {
+			ports = append(ports, p.udpPort)
+		}
+	}
+	m.mu.Unlock() // The announcer calls the Monitor.
+
+	for _, f := range ports[:min(len(ports), MaxPathTests)] { // The order is random, so each gets its turn.
+		m.peers.RequestDatagram(netip.AddrPortFrom(f.ID.Address, f.ID.Port), f.AllowsClient)
+	}
 }
 
 // lostPorts returns the ports that have failed the path test for longer than an address needs to move.
@@ -301,12 +336,21 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 		if p == nil {
 			continue
 		}
-		// Silence counts only for HTTP. Elsewhere, a firewall that admits only clients would turn the test into a fault.
 		isSilent := v.fellSilent && p.isHTTP
 		// With direct forwarding, the proxy sees no replies, so anyone can forge completed handshakes.
 		mayAllFail := v.allFail() || (p.Forwarding == lb.ForwardDirect && v.recent.failed > 0)
 		if (isSilent || mayAllFail) && m.shouldWork(p) {
 			suspects[socket] = p
+		}
+	}
+
+	// The silence of a layer 4 port needs further evidence, because a firewall that admits only clients would
+	// turn its test into a fault. Another port that fails only on this host is such evidence.
+	if m.hasFaultyPath() {
+		for socket := range m.silentSince {
+			if p := m.ports[socket]; p != nil && m.shouldWork(p) {
+				suspects[socket] = p
+			}
 		}
 	}
 
@@ -319,6 +363,27 @@ func (m *Monitor) suspectPorts() map[lb.Socket]*port {
 		}
 	}
 	return suspects
+}
+
+func (m *Monitor) hasFaultyPath() bool {
+	for _, s := range m.paths {
+		if s.isFault() {
+			return true
+		}
+	}
+	return false
+}
+
+// trackSilence updates m.silentSince from the latest traffic.
+func (m *Monitor) trackSilence(now time.Time) {
+	for socket, v := range m.traffic.ports {
+		if p := m.ports[socket]; p != nil && !p.isHTTP && v.fellSilent {
+			m.silentSince[socket] = now
+		}
+	}
+	maps.DeleteFunc(m.silentSince, func(socket lb.Socket, since time.Time) bool {
+		return now.Sub(since) > pathMemory || m.traffic.ports[socket].recent.completed > 0
+	})
 }
 
 // startPathTests starts the path tests that are due, in the background. It begins to track the suspect ports,

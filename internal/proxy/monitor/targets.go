@@ -117,6 +117,17 @@ func (m *Monitor) TestAll() {
 	m.invalidateAll()
 }
 
+// testExternalPools is like TestAll, for the pools behind external load balancers.
+func (m *Monitor) testExternalPools() {
+	for _, t := range m.tenants {
+		for a := range t.external {
+			for _, id := range t.poolsBehind(a) {
+				t.requireTest(id)
+			}
+		}
+	}
+}
+
 // requireTest makes a pool count as unchecked until a test connection has finished, if its health check does
 // not cover the port that gets the traffic.
 func (t *tenant) requireTest(id lb.PoolID) {
@@ -152,7 +163,7 @@ func (m *Monitor) Confirm(a netip.Addr) bool {
 	}
 
 	// One tenant's result cannot move a shared address, so its slow targets must not delay the others.
-	complete := (pending == 0 || m.isShared(a) && pending < sharedMargin) && !m.outdated
+	complete := (pending == 0 || m.isShared(a) && pending < sharedMargin) && !m.outdated && !m.findingsChanged
 	if complete {
 		delete(m.confirmations, a)
 	}
@@ -308,9 +319,7 @@ func (m *Monitor) testTarget(p *pool, target lb.Target, why purpose) targetResul
 	result := targetResult{target: target}
 	connect := lb.Check{Kind: lb.CheckTCP, Port: p.Port, Timeout: surveyTimeout}
 	if why == recheck {
-		check := p.Check
-		check.Timeout = min(check.Timeout, retestInterval)
-		result.checkErr = m.options.Probe(lb.Probe{Check: check, Address: target.Address})
+		result.checkErr = m.options.Probe(lb.Probe{Check: p.Check, Address: target.Address})
 		connect.Timeout = recheckTimeout
 	}
 

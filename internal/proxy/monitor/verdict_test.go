@@ -92,3 +92,19 @@ func TestPoolWithoutProbesGetsNoTestConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestUnconnectedTunnelIsPublishedAsUnchecked(t *testing.T) {
+	run(t, func(e *env) {
+		web := frontend("web", serviceAddress)
+		web.Announce, web.External = "", []lb.Socket{{Address: shopNode, Protocol: lb.TCP, Port: nodePort}}
+		shop := tenantWithRoutes(shopNode)
+		shop.Frontends = []*lb.Frontend{web}
+		e.tenants["shop"] = shop
+		e.SetConnecting([]lb.TenantID{"shop"})
+		e.setHealth(lb.Unchecked, lb.Healthy)
+
+		if got := e.ImpairedAddresses(); len(got) != 1 || got[0].Unchecked == 0 {
+			t.Errorf("the status lists %+v, want one unchecked address", got)
+		}
+	})
+}

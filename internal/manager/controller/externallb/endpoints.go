@@ -220,7 +220,9 @@ func (r *endpointsReconciler) refreshMembers() map[string][]*member {
 // soon.
 func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, members []*member) (isWaiting bool, _ error) {
 	families := sets.New[corev1.IPFamily]()
+	var addresses []netip.Addr
 	for _, service := range pool.services {
+		addresses = append(addresses, service.address)
 		families.Insert(service.Spec.IPFamilies...)
 	}
 	for _, m := range members {
@@ -228,7 +230,7 @@ func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, mem
 	}
 	demands := map[*member]memberDemand{}
 	for family := range families {
-		addDemands(demands, members, family == corev1.IPv6Protocol)
+		addDemands(demands, members, addresses, family == corev1.IPv6Protocol)
 	}
 	for _, m := range members {
 		m.follow(demands[m])
@@ -257,14 +259,13 @@ func (r *endpointsReconciler) syncPool(ctx context.Context, pool servedPool, mem
 	return isWaiting, nil
 }
 
-// newEndpointSlice returns the desired EndpointSlice of a Service for one IP family. Each proxy with an
-// address in that family is an endpoint on the Service's node ports, and is ready if it should receive
-// traffic.
-func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members []*member) *discoveryv1.EndpointSlice {
+// newEndpointSlice returns the desired EndpointSlice of a Service for one IP family. Each member must have
+// an address in that family, and is an endpoint on the Service's node ports. ready names those that get its traffic.
+func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members []*member, ready sets.Set[string]) *discoveryv1.EndpointSlice {
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: service.Namespace,
-			Name:      service.Name + "-" + strings.ToLower(string(family)),
+			Name:      sliceName(service, family),
 			Labels:    maps.Clone(service.Labels),
 			OwnerReferences: []metav1.OwnerReference{
 				{APIVersion: "v1", Kind: "Service", Name: service.Name, UID: service.UID, Controller: new(true)},
@@ -286,16 +287,13 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 	// endpoint, as for a Service with publishNotReadyAddresses.
 	hasUDP := slices.ContainsFunc(service.Spec.Ports, func(p corev1.ServicePort) bool { return p.Protocol == corev1.ProtocolUDP })
 	for _, m := range members {
-		address, ok := m.EndpointAddress(family == corev1.IPv6Protocol)
-		if !ok {
-			continue
-		}
+		address, _ := m.EndpointAddress(family == corev1.IPv6Protocol)
 		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{
 			Addresses: []string{address.String()},
 			NodeName:  new(m.Name),
 			Conditions: discoveryv1.EndpointConditions{
-				Ready:       new(m.state.IsReady()),
-				Serving:     new(m.state.IsReady() && !hasUDP || m.terminating),
+				Ready:       new(ready.Has(m.Name)),
+				Serving:     new(ready.Has(m.Name) && !hasUDP || m.terminating),
 				Terminating: new(m.terminating),
 			},
 		})
@@ -303,34 +301,37 @@ func newEndpointSlice(service *corev1.Service, family corev1.IPFamily, members [
 	return slice
 }
 
-// removeOutdone marks the endpoints of the proxies that serve the Service's address worse than their peers as
-// not ready. current is the EndpointSlice in the hub. The external load balancer then sends that address's
-// traffic to the peers, while the proxy stays in the load balancers of other addresses.
-func (r *endpointsReconciler) removeOutdone(want, current *discoveryv1.EndpointSlice, address netip.Addr, members []*member) {
-	ready := readyMembers(members)
-	for i, endpoint := range want.Endpoints {
-		m := r.members[*endpoint.NodeName]
-		wasOut := slices.ContainsFunc(current.Endpoints, func(e discoveryv1.Endpoint) bool {
-			return ptr.Deref(e.NodeName, "") == m.Name && !ptr.Deref(e.Conditions.Ready, true)
-		})
-		if m.state.IsReady() && m.leaves(address, wasOut, ready, r.now()) {
-			want.Endpoints[i].Conditions.Ready = new(false)
-			want.Endpoints[i].Conditions.Serving = new(false)
+func sliceName(service *corev1.Service, family corev1.IPFamily) string {
+	return service.Name + "-" + strings.ToLower(string(family))
+}
+
+// readyNodes returns the names of the proxies that get the traffic according to an EndpointSlice.
+func readyNodes(slice *discoveryv1.EndpointSlice) sets.Set[string] {
+	names := sets.New[string]()
+	for _, e := range slice.Endpoints {
+		if ptr.Deref(e.Conditions.Ready, true) {
+			names.Insert(ptr.Deref(e.NodeName, ""))
 		}
 	}
+	return names
 }
 
 // writeSlice creates or updates the EndpointSlice of a Service for one IP family. The Service stands for an
 // external load balancer, such as a cloud's, and its endpoints are the proxies (members) to which that load
 // balancer sends traffic.
 func (r *endpointsReconciler) writeSlice(ctx context.Context, service servedService, family corev1.IPFamily, members []*member) error {
-	want := newEndpointSlice(service.Service, family, members)
 	current := &discoveryv1.EndpointSlice{}
-	err := r.client.Get(ctx, client.ObjectKeyFromObject(want), current)
+	err := r.client.Get(ctx, client.ObjectKey{Namespace: service.Namespace, Name: sliceName(service.Service, family)}, current)
 	if client.IgnoreNotFound(err) != nil {
 		return err
 	}
-	r.removeOutdone(want, current, service.address, members)
+
+	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
+		_, hasAddress := m.EndpointAddress(family == corev1.IPv6Protocol)
+		return !hasAddress
+	})
+	ready := chooseEndpoints(service.address, members, readyNodes(current), r.now())
+	want := newEndpointSlice(service.Service, family, members, ready)
 	if apierrors.IsNotFound(err) {
 		return r.client.Create(ctx, want, client.FieldOwner(kube.FieldManager))
 	}

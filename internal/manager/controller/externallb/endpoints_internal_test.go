@@ -18,15 +18,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// endpointsFixture has one Service, from which the proxies a and b receive traffic.
+// endpointsFixture has one Service, from which all proxies receive traffic. The first two are a and b.
 type endpointsFixture struct {
 	*testing.T
 	reconciler *endpointsReconciler
 	now        time.Time
+	proxies    []*proxystate.Proxy
 	a, b       *proxystate.Proxy
 }
 
-func newEndpointsFixture(t *testing.T) *endpointsFixture {
+func newEndpointsFixture(t *testing.T) *endpointsFixture { return newEndpointsFixtureOf(t, "ab") }
+
+// newEndpointsFixtureOf has a proxy for each letter.
+func newEndpointsFixtureOf(t *testing.T, letters string) *endpointsFixture {
 	f := &endpointsFixture{T: t, now: time.Unix(1, 0)}
 	scheme := runtime.NewScheme()
 	f.must(errors.Join(corev1.AddToScheme(scheme), discoveryv1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)))
@@ -40,22 +44,21 @@ func newEndpointsFixture(t *testing.T) *endpointsFixture {
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(service, address).
 		WithIndex(&v1alpha1.Address{}, endpointsIndex, endpointsIndexKeys).Build()
 
-	addProxy := func(name, host string) *proxystate.Proxy {
-		f.must(hub.Create(t.Context(), &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}}))
-		return &proxystate.Proxy{
-			Name: name, Pool: "edge", Addresses: []netip.Addr{netip.MustParseAddr(host)},
+	for _, letter := range []byte(letters) {
+		f.must(hub.Create(t.Context(), &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: string(letter)}}))
+		f.proxies = append(f.proxies, &proxystate.Proxy{
+			Name: string(letter), Pool: "edge", Addresses: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, letter})},
 			OnHubNode: true, Live: true, Renewed: true, Reported: true,
-		}
+		})
 	}
-	f.a = addProxy("a", "192.0.2.1")
-	f.b = addProxy("b", "192.0.2.2")
+	f.a, f.b = f.proxies[0], f.proxies[1]
 	f.reconciler = &endpointsReconciler{
 		client:  hub,
-		proxies: func() []*proxystate.Proxy { return []*proxystate.Proxy{f.a, f.b} },
+		proxies: func() []*proxystate.Proxy { return f.proxies },
 		now:     func() time.Time { return f.now },
 	}
-	f.expectAfter(0, "ab", v1alpha1.ExternalJoining)
-	f.expectAfter(defaultDeregistration, "ab", v1alpha1.ExternalReceiving)
+	f.expectAfter(0, letters, v1alpha1.ExternalJoining)
+	f.expectAfter(defaultDeregistration, letters, v1alpha1.ExternalReceiving)
 	return f
 }
 
@@ -66,8 +69,8 @@ func (f *endpointsFixture) must(err error) {
 	}
 }
 
-// expectAfter reconciles, and checks the ready Nodes and the state of a. Terminating Nodes are in parentheses.
-func (f *endpointsFixture) expectAfter(elapsed time.Duration, want string, state v1alpha1.ExternalTraffic) {
+// reconcileAfter advances the clock, reconciles, and returns the EndpointSlice.
+func (f *endpointsFixture) reconcileAfter(elapsed time.Duration) *discoveryv1.EndpointSlice {
 	f.Helper()
 	f.now = f.now.Add(elapsed)
 	_, err := f.reconciler.Reconcile(f.Context(), reconcile.Request{})
@@ -80,6 +83,13 @@ func (f *endpointsFixture) expectAfter(elapsed time.Duration, want string, state
 
 	slice := &discoveryv1.EndpointSlice{}
 	f.must(f.reconciler.client.Get(f.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "shared-ipv4"}, slice))
+	return slice
+}
+
+// expectAfter reconciles, and checks the ready Nodes and the state of a. Terminating Nodes are in parentheses.
+func (f *endpointsFixture) expectAfter(elapsed time.Duration, want string, state v1alpha1.ExternalTraffic) {
+	f.Helper()
+	slice := f.reconcileAfter(elapsed)
 	got := ""
 	for _, endpoint := range slice.Endpoints {
 		if *endpoint.Conditions.Ready {

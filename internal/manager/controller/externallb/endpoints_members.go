@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/model/verdict"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // member is a proxy and its place in the external load balancers of its pool.
@@ -60,15 +61,16 @@ func (m *member) rank() memberRank {
 	}
 }
 
-// canReplaceOthers reports whether a draining proxy may leave because this one receives traffic.
-func (m *member) canReplaceOthers() bool {
-	v := m.Verdict()
-	for _, finding := range v.Addresses {
-		if finding.OfHost {
-			return false
-		}
+// canReplace reports whether a draining proxy may leave because this one receives traffic, and serves each
+// of the addresses as well.
+func (m *member) canReplace(draining *member, addresses []netip.Addr) bool {
+	if m.state != v1alpha1.ExternalReceiving || m.Verdict().Contact == verdict.Unconfirmed {
+		return false
 	}
-	return v.Contact != verdict.Unconfirmed
+	return !slices.ContainsFunc(addresses, func(a netip.Addr) bool {
+		isUnproved := !m.HasProved(a) && draining.HasProved(a)
+		return isUnproved || m.Impaired[a].OfHost || m.IsOutdone(a, []*proxystate.Proxy{draining.Proxy})
+	})
 }
 
 func (m *member) enter(state v1alpha1.ExternalTraffic) {
@@ -112,9 +114,9 @@ const (
 )
 
 // addDemands records in demands which proxies (members) external load balancers must send the traffic of one
-// IP family to: those with the best rank, and a working proxy that is draining while no better one receives
-// traffic yet. It never lowers a demand, so calls for both families combine.
-func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) {
+// IP family to: those with the best rank, and a working proxy that is draining while no better one can replace
+// it for the pool's addresses. It never lowers a demand, so calls for both families combine.
+func addDemands(demands map[*member]memberDemand, members []*member, addresses []netip.Addr, ipv6 bool) {
 	var candidates, usable []*member
 	for _, m := range members {
 		if _, ok := m.EndpointAddress(ipv6); !ok {
@@ -134,14 +136,12 @@ func addDemands(demands map[*member]memberDemand, members []*member, ipv6 bool) 
 	for _, m := range usable {
 		best = max(best, m.rank())
 	}
-	replacementReceives := slices.ContainsFunc(usable, func(m *member) bool {
-		return m.rank() == best && m.state == v1alpha1.ExternalReceiving && m.canReplaceOthers()
-	})
 
 	for _, m := range candidates {
+		replaces := func(other *member) bool { return other.rank() == best && other.canReplace(m, addresses) }
 		if m.rank() >= best {
 			demands[m] = memberNeeded
-		} else if m.rank() == rankDraining && !replacementReceives {
+		} else if m.rank() == rankDraining && !slices.ContainsFunc(usable, replaces) {
 			demands[m] = max(demands[m], memberAwaitsReplacement)
 		}
 	}
@@ -189,13 +189,57 @@ func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiti
 	return isWaiting
 }
 
-// leaves reports whether a ready member must not get the traffic of address a, because a peer serves that
-// address better. The member leaves at once if its own host is at fault, and otherwise after targetFaultDelay.
-// wasOut is true if the EndpointSlice already lists it as not ready.
-func (m *member) leaves(a netip.Addr, wasOut bool, ready []*proxystate.Proxy, now time.Time) bool {
-	if !m.Reported { // A restarting proxy has no verdict yet.
-		return wasOut && slices.ContainsFunc(ready, (*proxystate.Proxy).Serving)
+// chooseEndpoints returns the proxies that get the traffic of address a. current holds those that get it now.
+// Unknown is not healthy, so missing evidence neither adds a proxy nor removes one:
+//
+//  1. A ready member joins once it has proved that it can serve the address, unless another serves it better.
+//  2. It leaves if another serves it better: at once if its own host is at fault, and otherwise after
+//     targetFaultDelay.
+//  3. If none of those can serve the address, an unreachable proxy that could do so stays.
+//  4. If nobody is left, all ready members get the traffic.
+func chooseEndpoints(a netip.Addr, members []*member, current sets.Set[string], now time.Time) sets.Set[string] {
+	ready := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !m.state.IsReady() })
+	candidates := slices.DeleteFunc(slices.Clone(ready), func(m *member) bool { return !current.Has(m.Name) && !m.HasProved(a) })
+	rivals := readyMembers(candidates)
+	chosen := slices.DeleteFunc(candidates, func(m *member) bool {
+		if current.Has(m.Name) {
+			return m.mustLeave(a, rivals, now)
+		}
+		return !m.mayJoin(a, rivals)
+	})
+
+	mayServe := func(m *member) bool { return !m.NodeExcluded && !m.OutOfService && !m.Impaired[a].Unusable }
+	if !slices.ContainsFunc(chosen, mayServe) {
+		for _, m := range members {
+			if !m.Live && current.Has(m.Name) && mayServe(m) {
+				chosen = append(chosen, m)
+			}
+		}
 	}
+
+	// Most load balancers skip an excluded Node.
+	if !slices.ContainsFunc(chosen, func(m *member) bool { return !m.NodeExcluded }) {
+		chosen = ready
+	}
+
+	names := sets.New[string]()
+	for _, m := range chosen {
+		names.Insert(m.Name)
+	}
+	return names
+}
+
+func (m *member) mustLeave(a netip.Addr, rivals []*proxystate.Proxy, now time.Time) bool {
 	since, isOutdone := m.outdoneSince[a]
-	return isOutdone && (wasOut || m.Verdict().Addresses[a].OfHost || now.Sub(since) >= targetFaultDelay)
+	return isOutdone && m.IsOutdone(a, rivals) && (m.Impaired[a].OfHost || now.Sub(since) >= targetFaultDelay)
+}
+
+// mayJoin reports whether no rival serves an address better than m. One that is restarting has no verdict, but
+// its kernel keeps forwarding, so it counts as having no faults.
+func (m *member) mayJoin(a netip.Addr, rivals []*proxystate.Proxy) bool {
+	isRestarting := func(p *proxystate.Proxy) bool { return !p.Reported }
+	if m.Impaired[a].IsWorseThan(0) && slices.ContainsFunc(rivals, isRestarting) {
+		return false
+	}
+	return !m.IsOutdone(a, rivals)
 }
