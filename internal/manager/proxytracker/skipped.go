@@ -6,7 +6,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,12 +23,10 @@ type Skipped struct {
 	objects map[types.NamespacedName]*skippedChange
 }
 
-// Version identifies a version of an object, and how its traffic reaches the proxies.
+// Version identifies a version of an object, together with its class and Tenant.
 type Version struct {
 	Pool string
 	Need proxystate.Vector
-	// Announce is "" if proxies do not announce the object's addresses.
-	Announce lb.AnnounceMode
 	// HasWarning is true if the object's status already warns of a skipped proxy. After a restart, that is
 	// how the manager knows that its predecessor skipped one.
 	HasWarning bool
@@ -40,15 +37,12 @@ type skippedChange struct {
 	Version
 	// lacking names the proxies that were unreachable and have not applied the change since.
 	lacking []string
-	// exposed names the proxies in lacking that clients may still reach. The warning lists these.
-	exposed []string
-	// hasUnverifiedProxy is true if a proxy has not applied the change, and has not renewed its Lease since
-	// this manager started. It may yet turn out to be unreachable.
-	hasUnverifiedProxy bool
+	// isInDoubt is true if another proxy has not applied the change. It may yet turn out to be unreachable.
+	isInDoubt bool
 }
 
 // isSettled reports whether the object no longer needs to be tracked.
-func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.hasUnverifiedProxy }
+func (c *skippedChange) isSettled() bool { return len(c.lacking) == 0 && !c.isInDoubt }
 
 // wasSkipped reports whether the manager has stopped waiting for p, a proxy that has not applied the change.
 func (c *skippedChange) wasSkipped(p *proxystate.Proxy) bool {
@@ -61,31 +55,26 @@ func (c *skippedChange) wasSkipped(p *proxystate.Proxy) bool {
 }
 
 // update recomputes which of the pool's proxies were skipped: the manager reported a change as applied
-// without waiting for them, because they were unreachable. It reports whether c.exposed, the skipped proxies
-// that may still serve clients with the earlier version, has changed. A proxy that becomes reachable again
-// stays in the lists until it has applied the change.
+// without waiting for them, because they were unreachable. It reports whether that list has changed. A proxy
+// that becomes reachable again stays in it until it has applied the change.
 func (c *skippedChange) update(proxies []*proxystate.Proxy) bool {
-	var lacking, exposed []string
-	c.hasUnverifiedProxy = false
+	var lacking []string
+	c.isInDoubt = false
 	for _, p := range proxies {
 		// A proxy that has never registered has no configuration.
 		if p.OutOfService || p.InstanceID == "" || p.Applied.Reaches(c.Need) {
 			continue
 		}
 
-		switch {
-		case c.wasSkipped(p):
+		if c.wasSkipped(p) {
 			lacking = append(lacking, p.Name)
-			if p.MayHaveTraffic(c.Announce, proxies) {
-				exposed = append(exposed, p.Name)
-			}
-		case p.Unverified():
-			c.hasUnverifiedProxy = true
+		} else {
+			c.isInDoubt = true
 		}
 	}
 
-	changed := !slices.Equal(exposed, c.exposed)
-	c.lacking, c.exposed = lacking, exposed
+	changed := !slices.Equal(lacking, c.lacking)
+	c.lacking = lacking
 	return changed
 }
 
@@ -111,10 +100,10 @@ func (s *Skipped) Warnings(t *Tracker, key types.NamespacedName, v Version) []pr
 		s.objects = map[types.NamespacedName]*skippedChange{}
 	}
 	s.objects[key] = c
-	if len(c.exposed) == 0 {
+	if len(c.lacking) == 0 {
 		return nil
 	}
-	return []proxystate.Problem{proxystate.NotInForce(c.exposed)}
+	return []proxystate.Problem{proxystate.NotInForce(c.lacking)}
 }
 
 // Changed returns the tracked objects for which a Change alters the warning about unreachable proxies that

@@ -26,7 +26,7 @@ func TestSkippedProxyIsExposedUntilItAppliesTheChange(t *testing.T) {
 	} {
 		step.do()
 		change.update([]*proxystate.Proxy{p})
-		if got := slices.Contains(change.exposed, p.Name); got != step.exposed {
+		if got := slices.Contains(change.lacking, p.Name); got != step.exposed {
 			t.Errorf("%s: got exposed = %t, want %t", step.name, got, step.exposed)
 		}
 	}
@@ -38,7 +38,7 @@ func TestSkippedProxySurvivesManagerRestart(t *testing.T) {
 		p := &proxystate.Proxy{Name: "edge-1", InstanceID: "a", Live: true, Applied: proxystate.Vector{proxystate.Routes: 5}}
 		change := &skippedChange{Version: Version{Need: proxystate.Vector{proxystate.Routes: 7}, HasWarning: hasWarning}}
 		change.update([]*proxystate.Proxy{p})
-		if isExposed := len(change.exposed) > 0; isExposed != hasWarning || change.isSettled() {
+		if isExposed := len(change.lacking) > 0; isExposed != hasWarning || change.isSettled() {
 			t.Errorf("with HasWarning = %t: got %+v, want the warning unchanged and the object tracked", hasWarning, change)
 		}
 	}

@@ -78,6 +78,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v.NodeExcluded = p.IsNodeExcluded()
 	v.Draining = p.Spec.Draining
 	v.Tunnel = p.Status.Tunnel
+	v.DrainingAddresses = p.Status.DrainingAddresses
 	v.Fitness = fitnessOf(p)
 	v.Impaired = verdict.FromStatus(p.Status.ImpairedAddresses)
 	v.ExternalTraffic = p.ExternalTraffic()

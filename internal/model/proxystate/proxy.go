@@ -73,6 +73,8 @@ type Proxy struct {
 	// Epoch is the proxy's copy of the hub's restore counter. ResyncedEpoch is the counter's value
 	// when the proxy last recovered from a restore, or 0 if it never has.
 	Epoch, ResyncedEpoch int64
+	// DrainingAddresses is the Proxy's status.drainingAddresses.
+	DrainingAddresses []string
 	// UnconfirmedNamespaces lists the namespaces whose ProxyReport the proxy failed to write.
 	UnconfirmedNamespaces []string
 	// Reports holds the ProxyReports that the proxy has written since it last started, by namespace.

@@ -13,9 +13,11 @@ type Release struct {
 	// Version is the resource version at which the Address entered the Releasing phase.
 	Version Version
 	// Namespaces lists the namespaces of the LoadBalancers that used the address. A proxy has one
-	// ProxyReport per namespace, and must confirm the release in every listed namespace. If the list
-	// is empty, proxies only need to have applied the resource version in Version.
+	// ProxyReport per namespace, and must confirm the release in every listed namespace.
 	Namespaces []string
+	// LacksNamespace is true if Namespaces omits one that is gone or being deleted. A proxy can have no
+	// ProxyReport there, so its status must show that it has stopped serving the address.
+	LacksNamespace bool
 	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
 	IgnoreUnreachable bool
 }
@@ -48,6 +50,8 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 		return "has not renewed its Lease since the manager started"
 	case p.Applied[Addresses] < a.Version:
 		return "has not applied the address release yet"
+	case a.LacksNamespace && p.mayBeDraining(a.Name):
+		return "has open connections"
 	}
 	for _, namespace := range a.Namespaces {
 		if reason := p.staleReason(namespace); reason != "" {
@@ -69,6 +73,10 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 		}
 	}
 	return ""
+}
+
+func (p *Proxy) mayBeDraining(address string) bool {
+	return slices.Contains(p.DrainingAddresses, address) || len(p.DrainingAddresses) >= v1alpha1.MaxDrainingAddresses
 }
 
 // Removal identifies a target that must stop receiving traffic.

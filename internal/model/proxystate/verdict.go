@@ -8,7 +8,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
-	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/verdict"
 )
 
@@ -28,6 +27,21 @@ func (p *Proxy) Verdict() verdict.Verdict {
 	return v
 }
 
+// HasProved reports whether the proxy has shown that it can serve an external address, at least in part.
+func (p *Proxy) HasProved(a netip.Addr) bool {
+	finding, isListed := p.Impaired[a]
+	if !isListed && len(p.Impaired) >= v1alpha1.MaxImpairedAddresses {
+		// The full list may omit the address. Faults alone must not keep the proxy out, because one tenant
+		// could fill the list with them.
+		for _, other := range p.Impaired {
+			if other.IsUnchecked() {
+				return false
+			}
+		}
+	}
+	return p.Serving() && !finding.Unusable && !finding.IsUnchecked()
+}
+
 // IsOutdone reports whether one of the peers serves an external address so much better that it should get the traffic.
 func (p *Proxy) IsOutdone(a netip.Addr, peers []*Proxy) bool {
 	return slices.ContainsFunc(peers, func(peer *Proxy) bool {
@@ -35,7 +49,7 @@ func (p *Proxy) IsOutdone(a netip.Addr, peers []*Proxy) bool {
 		if !isListed && !p.Impaired[a].OfHost && len(peer.Impaired) >= v1alpha1.MaxImpairedAddresses {
 			return false // The peer's full list may omit the same fault.
 		}
-		return peer.Serving() && p.Impaired[a].IsWorseThan(theirs.Faults)
+		return peer.Serving() && p.Impaired[a].IsWorseThan(theirs.Faults+theirs.Unchecked)
 	})
 }
 
@@ -53,22 +67,8 @@ func (p *Proxy) keepsTraffic(pool []*Proxy) bool {
 	})
 }
 
-// MayHaveTraffic reports whether clients may still reach a proxy that the hub cannot. That is the case unless its
-// peers have taken over. mode is how the addresses in question are announced, or "" if they are not. An external
-// load balancer, for example, keeps using a Node whose kube-proxy has lost the hub too.
-func (p *Proxy) MayHaveTraffic(mode lb.AnnounceMode, pool []*Proxy) bool {
-	if mode == "" || len(p.Links) == 0 || mode == lb.AnnounceBGP && len(p.Subnets) == 0 {
-		return true
-	}
-
-	others := Subnets(slices.DeleteFunc(slices.Clone(pool), func(peer *Proxy) bool { return peer == p }))
-	return slices.ContainsFunc(p.Subnets, func(own Subnet) bool {
-		i := slices.IndexFunc(others, func(s Subnet) bool { return s.Prefix == own.Prefix })
-		return i < 0 || slices.Contains(others[i].Announcers, p.Name)
-	})
-}
-
-// NotInForce returns the warning for an object whose last change the named proxies lack, although they may have traffic.
+// NotInForce returns the warning for an object whose last change the named proxies lack. The hub cannot tell
+// whether clients still reach them: they may have open connections, or take the addresses back at any time.
 func NotInForce(proxies []string) Problem {
 	return Problem{
 		Reason: v1alpha1.ReasonLeaseExpired,

@@ -12,10 +12,35 @@ import (
 )
 
 // addReleasing reports this proxy's drain progress for each Address that is being released, in the
-// ProxyReport of every namespace that used the Address. The state is Gone once the proxy has no
-// listeners or connections on the IP address, or on the port if the Address allocates only one
-// port.
+// ProxyReport of every namespace that used the Address.
 func addReleasing(s *State, in func(string) *content) {
+	forEachRelease(s, func(a *v1alpha1.Address, e v1alpha1.ReportedAddress) {
+		seen := map[string]bool{}
+		for _, h := range a.Spec.Holders {
+			if !seen[h.Namespace] {
+				seen[h.Namespace] = true
+				c := in(h.Namespace)
+				c.Addresses = append(c.Addresses, e)
+			}
+		}
+	})
+}
+
+// drainingAddresses returns the Proxy's status.drainingAddresses. It does not depend on which namespaces
+// exist, because the manager may learn of a deletion before this proxy does.
+func drainingAddresses(s *State) (names []string) {
+	forEachRelease(s, func(a *v1alpha1.Address, e v1alpha1.ReportedAddress) {
+		if e.State == v1alpha1.ReportedDraining && len(names) < v1alpha1.MaxDrainingAddresses {
+			names = append(names, a.Name)
+		}
+	})
+	return names
+}
+
+// forEachRelease calls visit with the drain progress of each Address that is being released, oldest first.
+// The state is Gone once the proxy has no listeners or connections on the IP address, or on the port if the
+// Address allocates only one port.
+func forEachRelease(s *State, visit func(*v1alpha1.Address, v1alpha1.ReportedAddress)) {
 	if len(s.Releasing) == 0 {
 		return
 	}
@@ -46,14 +71,7 @@ func addReleasing(s *State, in func(string) *content) {
 				}
 			}
 		}
-		seen := map[string]bool{}
-		for _, h := range a.Spec.Holders {
-			if !seen[h.Namespace] {
-				seen[h.Namespace] = true
-				c := in(h.Namespace)
-				c.Addresses = append(c.Addresses, e)
-			}
-		}
+		visit(a, e)
 	}
 }
 

@@ -267,6 +267,9 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 	if s.object.Status.Fitness != next.Fitness || !slices.Equal(s.object.Status.ImpairedAddresses, next.ImpairedAddresses) {
 		s.urgent = true // External load balancers follow these fields.
 	}
+	if !slices.Equal(s.object.Status.DrainingAddresses, next.DrainingAddresses) {
+		s.lazy(now) // Until then, the Lease must not acknowledge a release that the list lacks.
+	}
 	if r.reports.statusUrgent || !slices.Equal(s.object.Status.UnconfirmedNamespaces, next.UnconfirmedNamespaces) {
 		s.urgent = true
 	}
@@ -374,6 +377,7 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		ReportResourceVersion:   r.reports.version,
 		UnconfirmedNamespaces:   r.reports.unconfirmedNamespaces(r.frozenNamespaces()),
 		Frontends:               int32(r.state.frontends()),
+		DrainingAddresses:       drainingAddresses(r.state),
 		Announcement:            r.lastAnnouncement(r.status.object),
 		Tunnel:                  r.tunnelStatus(),
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),

@@ -216,18 +216,9 @@ func (b *Backend) evaluate(f *evaluation) {
 // not wait for unreachable proxies, but such a proxy may still be running and serve an earlier version.
 func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
 	version := proxytracker.Version{
-		Pool:     f.pool,
-		Need:     proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer)},
-		Announce: translate.AnnounceMode(f.Class),
-
+		Pool:       f.pool,
+		Need:       b.settingsVersions(f),
 		HasWarning: proxytracker.HasWarning(f.LoadBalancer.Status.Conditions),
-	}
-	for _, e := range f.allocation.Entries {
-		// Clients can still reach the proxy without an announcement, for example at a host address that
-		// they have cached.
-		if e.IsHostPort() || e.External != nil {
-			version.Announce = ""
-		}
 	}
 	return b.skipped.Warnings(b.Tracker, client.ObjectKeyFromObject(f.LoadBalancer), version)
 }
@@ -239,7 +230,16 @@ func (b *Backend) requiredVersions(f *evaluation) proxystate.Vector {
 	for i := range f.Groups {
 		groups = max(groups, b.Versions.Of(&f.Groups[i]))
 	}
-	need := proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer), proxystate.Addresses: f.allocation.Version, proxystate.TargetGroups: groups}
+
+	need := b.settingsVersions(f)
+	need[proxystate.Addresses] = f.allocation.Version
+	need[proxystate.TargetGroups] = groups
+	return need
+}
+
+// settingsVersions returns the resource versions of the objects that can restrict access to the LoadBalancer.
+func (b *Backend) settingsVersions(f *evaluation) proxystate.Vector {
+	need := proxystate.Vector{proxystate.LoadBalancers: b.Versions.Of(f.LoadBalancer)}
 	if f.Class != nil {
 		need[proxystate.Classes] = b.Versions.Of(f.Class)
 	}

@@ -237,7 +237,7 @@ func (r *Reconciler) pendingProxies(ctx context.Context, a allocator.Address) ([
 
 // PendingProxies returns the proxies that have not confirmed the release of an Address. Until they do, they
 // may still serve the address, so it must not be allocated again. A proxy confirms in its ProxyReport for
-// each holder's namespace, unless that namespace is gone or being deleted.
+// each holder's namespace, or in its status if that namespace is gone or being deleted.
 func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracker, a allocator.Address) ([]proxystate.Waiting, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := c.Get(ctx, types.NamespacedName{Name: a.Object.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {
@@ -258,6 +258,8 @@ func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracke
 			release.Namespaces = append(release.Namespaces, h.Namespace)
 		case client.IgnoreNotFound(err) != nil:
 			return nil, fmt.Errorf("reading namespace %s: %w", h.Namespace, err)
+		default:
+			release.LacksNamespace = true
 		}
 	}
 	return proxystate.PendingRelease(release, f.Pool(a.Object.Spec.ProxyPool)), nil
