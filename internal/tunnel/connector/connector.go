@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -79,6 +80,8 @@ type Connector struct {
 	tcp         *tcpForwarder
 	udp         *udpForwarder
 	wakeup      chan struct{}
+	// retested is when Run last tested silent targets.
+	retested time.Time
 
 	// deviceMu serializes changes to the device, and is locked before mu. Those changes wait for the
 	// goroutines that deliver pings, so mu must be free during them.
@@ -91,8 +94,8 @@ type Connector struct {
 	state   ping.State
 	// portUsable is when the UDP socket was opened or last received a ping.
 	portUsable time.Time
-	// wasCutOff limits the log to one line for each silence of the targets.
-	wasCutOff bool
+	// isCutOff is true while the connector reaches too few of its targets. See silence.
+	isCutOff bool
 }
 
 // New returns a Connector, the tenant's end of the tunnels. It runs WireGuard and a TCP/IP stack in userspace,
@@ -169,7 +172,15 @@ func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
 }
 
 // SetTargets replaces the targets. The caller must not modify them afterward.
-func (c *Connector) SetTargets(targets tunnel.Targets) { c.targets.set(targets) }
+func (c *Connector) SetTargets(targets tunnel.Targets) {
+	c.targets.set(targets)
+
+	published := make(map[netip.Addr]bool, len(targets))
+	for _, target := range targets {
+		published[target.Address.Unmap()] = true
+	}
+	c.tcp.silence.retain(published)
+}
 
 // Run keeps the tunnels to the proxies working, expires idle UDP flows and dead connections, and limits the memory of
 // TCP sockets. When ctx ends, it resets the remaining connections.
@@ -189,6 +200,7 @@ func (c *Connector) Run(ctx context.Context) error {
 		case <-c.device.Handshakes:
 		case now := <-ticker.C:
 			c.udp.expire(now)
+			c.watchTargets(now)
 			c.tcp.limitSocketMemory(socketmem.Budget(c.memoryLimit, socketmem.RuntimeMemory()))
 		}
 		if err := c.maintain(ctx); err != nil {

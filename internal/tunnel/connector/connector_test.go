@@ -89,25 +89,69 @@ func TestLimitsFollowMemory(t *testing.T) {
 	}
 }
 
-func TestConnectorIsCutOffWhileNoTargetAnswers(t *testing.T) {
-	var s silence
-	start := time.Now()
-	expect := func(what string, after time.Duration, want bool) {
-		t.Helper()
-		if got := s.isCutOff(start.Add(after)); got != want {
-			t.Errorf("%s: got %t, want %t", what, got, want)
+func podAt(i int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 244, 0, byte(i)}), 8080)
+}
+
+func TestConnectorIsCutOffWhileHalfOfItsTargetsAreSilent(t *testing.T) {
+	for name, c := range map[string]struct {
+		answering, silent int
+		after             time.Duration
+		want              bool
+	}{
+		"idle":                     {0, 0, time.Hour, false},
+		"one lost SYN":             {0, 1, time.Second, false},
+		"no answer":                {0, 1, silentAfter, true},
+		"no further attempts":      {0, 1, time.Minute, false},
+		"one dead Pod among three": {2, 1, silentAfter, false},
+		"one local and one remote": {1, 1, silentAfter, true},
+		"one local among many":     {1, 99, silentAfter, true},
+	} {
+		var s silence
+		start := time.Now()
+		for i := range c.silent {
+			s.attempted(podAt(i), start)
+		}
+		for i := range c.answering {
+			for range 1000 { // The number of connections does not matter.
+				s.attempted(podAt(200+i), start)
+				s.answered(podAt(200 + i).Addr())
+			}
+		}
+
+		if got := s.cutOffFrom(start.Add(c.after)) != nil; got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
+}
 
-	expect("idle", time.Hour, false)
-	s.attempted(start)
-	expect("one lost SYN", time.Second, false)
-	s.attempted(start.Add(time.Second))
-	expect("no answer", cutOffAfter, true)
-	expect("no further attempts", time.Minute, false)
+func TestDeletedPodsDoNotCountAsSilent(t *testing.T) {
+	var s silence
+	start := time.Now()
+	s.attempted(podAt(1), start)
+	s.retain(map[netip.Addr]bool{podAt(2).Addr(): true})
+	if silent := s.cutOffFrom(start.Add(silentAfter)); silent != nil {
+		t.Errorf("got the silent targets %v", silent)
+	}
+}
 
-	s.attempted(start.Add(time.Minute))
-	expect("a new attempt after a pause", time.Minute+time.Second, false)
-	s.answered()
-	expect("another target answers", time.Minute+cutOffAfter, false)
+func TestTunnelThroughEntryRetriesHostWithBackoff(t *testing.T) {
+	host, entry := netip.MustParseAddrPort("192.0.2.11:7981"), netip.MustParseAddrPort("192.0.2.200:7982")
+	for endpoint, want := range map[netip.AddrPort]int{host: 0, entry: 8} {
+		p := &proxy{Proxy: tunnel.Proxy{HostEndpoint: host.String()}}
+		p.recordEndpoint(endpoint)
+
+		attempts := 0
+		start := time.Now()
+		for elapsed := time.Duration(0); elapsed < 10*time.Minute; elapsed += time.Second {
+			p.resolved = nil
+			p.retryHost(start.Add(elapsed))
+			if p.resolved != nil && p.resolved.AddrPort() == host {
+				attempts++
+			}
+		}
+		if attempts != want {
+			t.Errorf("a tunnel through %s tried the host %d times in ten minutes, want %d", endpoint, attempts, want)
+		}
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
@@ -29,6 +30,8 @@ const (
 	resolveTimeout  = 15 * time.Second
 	// newPortAfter ends a broken NAT mapping, which the retries would keep alive.
 	newPortAfter = 30 * time.Second
+	// A tunnel through the entry address tries the proxy's own host again after a delay within these limits.
+	minHostRetryDelay, maxHostRetryDelay = 5 * time.Second, 2 * time.Minute
 )
 
 // proxy is the state of one tunnel. Each of the proxy's keys is a WireGuard peer.
@@ -50,6 +53,9 @@ type proxy struct {
 	// lastWorking is the endpoint from which the last ping came. hostHasWorked is true if HostEndpoint ever was.
 	lastWorking   netip.AddrPort
 	hostHasWorked bool
+	// hostTried is when the tunnel last used or tried HostEndpoint. hostRetries counts the attempts since it used it.
+	hostTried   time.Time
+	hostRetries int
 	// resolved is the result of the last lookup, and applied is what the peers have.
 	resolved, applied *net.UDPAddr
 }
@@ -84,6 +90,24 @@ func (p *proxy) attempts(entries []netip.AddrPort) []netip.AddrPort {
 func (p *proxy) recordEndpoint(source netip.AddrPort) {
 	p.lastWorking = netip.AddrPortFrom(source.Addr().Unmap(), source.Port())
 	p.hostHasWorked = p.hostHasWorked || p.lastWorking.String() == p.HostEndpoint
+}
+
+// retryHost moves a working tunnel from the entry address to the proxy's own host, if it is time for another
+// attempt. The entry may have answered first only because the proxy was starting, and it makes the tunnel depend
+// on its owner. If the host is unreachable, the proxy's next packet makes WireGuard return to the entry.
+func (p *proxy) retryHost(now time.Time) {
+	host, err := netip.ParseAddrPort(p.HostEndpoint)
+	if err != nil || host.Addr().Zone() != "" || p.lastWorking == host || p.hostTried.IsZero() {
+		p.hostTried = now
+		p.hostRetries = 0
+		return
+	}
+
+	if now.Sub(p.hostTried) >= backoff.Exponential(minHostRetryDelay, maxHostRetryDelay, p.hostRetries) {
+		p.resolved = net.UDPAddrFromAddrPort(host)
+		p.hostTried = now
+		p.hostRetries++
+	}
 }
 
 func (p *proxy) route() wgtypes.PeerConfig {
@@ -226,8 +250,10 @@ func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]userspace.
 			go c.resolve(ctx, p, p.Endpoint)
 		}
 
-		if overdue < 0 && p.applied == p.resolved && p.pinged.After(p.lookedUp) {
+		pingedSinceChange := p.pinged.After(p.lookedUp) && p.pinged.After(p.hostTried)
+		if overdue < 0 && p.applied == p.resolved && pingedSinceChange {
 			p.recordEndpoint(received[p.active].Endpoint)
+			p.retryHost(now)
 		}
 
 		changed := p.follow(received)
@@ -323,7 +349,7 @@ func (c *Connector) announce(state ping.State) {
 // greet sends a proxy an unsolicited ping reply, which carries the connector's state and asks for a ping. It also
 // shows WireGuard on the proxy the connector's current public address. The caller must hold c.mu.
 func (c *Connector) greet(p *proxy) {
-	reply := ping.Reply{State: c.state, Unsolicited: true}
+	reply := ping.Reply{State: c.state, CutOff: c.isCutOff, Unsolicited: true}
 	for slot := range ping.Slots {
 		c.link.sendPing(ping.Address(c.config.Block, c.config.Lane, slot), netip.AddrPortFrom(p.Address, ping.Port), reply)
 	}
@@ -341,21 +367,7 @@ func (c *Connector) answerPing(from netip.AddrPort, to netip.Addr, request ping.
 		if p.Address == from.Addr() {
 			p.request, p.pinged, p.lookups = request, time.Now(), 0
 			c.portUsable = p.pinged
-			c.link.sendPing(to, from, ping.Reply{State: c.reportedState(p.pinged), Limited: c.shortages.examples(p.pinged)})
+			c.link.sendPing(to, from, ping.Reply{State: c.state, CutOff: c.isCutOff, Limited: c.shortages.examples(p.pinged)})
 		}
 	}
-}
-
-// reportedState makes a connector that reaches no target look like a draining one, so that the proxies prefer the other.
-func (c *Connector) reportedState(now time.Time) ping.State {
-	isCutOff := c.tcp.silence.isCutOff(now)
-	if isCutOff && !c.wasCutOff {
-		c.logger.Warn("no target answers; asking the proxies to prefer the other connector")
-	}
-	c.wasCutOff = isCutOff
-
-	if isCutOff && c.state == ping.Serving {
-		return ping.Draining
-	}
-	return c.state
 }

@@ -51,6 +51,8 @@ type relay struct {
 	writing      sync.Mutex
 	targetFailed bool
 	aborted      atomic.Bool
+	// isSuspect is true while the connection has fast keepalives. Only tcpForwarder.abortDead uses it.
+	isSuspect bool
 }
 
 // run copies data in both directions between the client, which arrives through the tunnel, and the target. It

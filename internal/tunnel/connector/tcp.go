@@ -241,10 +241,7 @@ func (f *tcpForwarder) limitSocketMemory(budget int) {
 // abortSilent aborts the connections to targets that have vanished while data was on its way.
 func (f *tcpForwarder) abortSilent() {
 	for _, r := range f.established.all() {
-		var info *unix.TCPInfo
-		var err error
-		isOpen := r.socket.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) == nil
-		if isOpen && err == nil && deadpeer.IsSilent(info) {
+		if r.hasTarget(deadpeer.IsSilent) {
 			r.abort()
 		}
 	}
@@ -320,15 +317,10 @@ func (f *tcpForwarder) answer(request *tcp.ForwarderRequest, events *waiter.Queu
 	return client
 }
 
-// dial connects to a target, but holds back the final ACK until completeHandshake. It counts the socket in f.open,
-// and records whether the target answered, to detect a connector that is cut off from all targets.
+// dial connects to a target, but holds back the final ACK until completeHandshake. It counts the socket in f.open.
 func (f *tcpForwarder) dial(target netip.AddrPort) (*net.TCPConn, error) {
 	f.open.Add(1)
-	f.silence.attempted(time.Now())
-	conn, err := dialTCP(f.ctx, target)
-	if err == nil || errors.Is(err, unix.ECONNREFUSED) {
-		f.silence.answered()
-	}
+	conn, err := f.silence.dial(f.ctx, target)
 	if err != nil {
 		f.open.Add(-1)
 		f.metrics.dialFailed.Inc()

@@ -23,10 +23,11 @@ const (
 	Slots = tunneladdr.PingIndex + 1
 
 	// MaxReplySize is the size of a Reply with maxLimited targets.
-	MaxReplySize = replyHeaderSize + maxLimited*aliasPortSize
+	MaxReplySize = replyHeaderSize + maxLimited*aliasPortSize + cutOffSize
 
 	replyHeaderSize, aliasPortSize = 3, 4
 	maxLimited                     = 64
+	cutOffSize                     = 1
 
 	unit = 100 * time.Millisecond
 )
@@ -80,9 +81,14 @@ type Reply struct {
 	Unsolicited bool
 	// Limited has one target of each Service that has recently lost connections because the connector was full.
 	Limited []AliasPort
+	// CutOff means that at least half of the targets that the connector has tried do not answer it.
+	CutOff bool
 }
 
 // Encode returns the UDP payload. It omits the targets beyond maxLimited.
+//
+// The byte after the targets is 0, or the real state of a connector that is cut off. The first byte then says
+// at least Draining, so that proxies of earlier versions also prefer the other connector.
 func (r Reply) Encode() []byte {
 	limited := r.Limited[:min(len(r.Limited), maxLimited)]
 	b := []byte{byte(r.State), flag(r.Unsolicited), byte(len(limited))}
@@ -90,12 +96,17 @@ func (r Reply) Encode() []byte {
 		b = binary.BigEndian.AppendUint16(b, target.Index)
 		b = binary.BigEndian.AppendUint16(b, target.Port)
 	}
-	return b
+
+	if !r.CutOff {
+		return append(b, byte(Unknown))
+	}
+	b[0] = byte(max(r.State, Draining))
+	return append(b, byte(r.State))
 }
 
 // DecodeReply is the inverse of Reply.Encode.
 func DecodeReply(b []byte) (Reply, bool) {
-	if len(b) < 2 || State(b[0]) == Unknown || State(b[0]) > Stopped {
+	if len(b) < 2 || !State(b[0]).isValid() {
 		return Reply{}, false
 	}
 
@@ -103,11 +114,20 @@ func DecodeReply(b []byte) (Reply, bool) {
 	if len(b) < replyHeaderSize {
 		return r, true // An older connector reports no limits.
 	}
-	for rest := b[replyHeaderSize:]; len(r.Limited) < int(b[2]) && len(rest) >= aliasPortSize; rest = rest[aliasPortSize:] {
+	rest := b[replyHeaderSize:]
+	for len(r.Limited) < int(b[2]) && len(rest) >= aliasPortSize {
 		r.Limited = append(r.Limited, AliasPort{Index: binary.BigEndian.Uint16(rest), Port: binary.BigEndian.Uint16(rest[2:])})
+		rest = rest[aliasPortSize:]
+	}
+
+	if len(r.Limited) == int(b[2]) && len(rest) >= cutOffSize && State(rest[0]).isValid() {
+		r.State = State(rest[0])
+		r.CutOff = true
 	}
 	return r, true
 }
+
+func (s State) isValid() bool { return s != Unknown && s <= Stopped }
 
 func flag(set bool) byte {
 	if set {

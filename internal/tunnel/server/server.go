@@ -414,8 +414,8 @@ func (s *Server) steer() error {
 				s.failovers.Inc()
 			}
 		}
-		if reachable := [...]bool{t.lanes[0].reachable(), t.lanes[1].reachable()}; reachable != t.reported {
-			t.reported = reachable
+		if working := [...]bool{t.lanes[0].works(), t.lanes[1].works()}; working != t.reported {
+			t.reported = working
 			s.changed = true
 		}
 	}
@@ -437,7 +437,8 @@ func (s *Server) Err() error {
 	return s.err
 }
 
-// Unreachable returns the lanes that do not answer, or have not answered yet, by namespace.
+// Unreachable returns the lanes that do not answer, have not answered yet, or are cut off from targets that the
+// other lane reaches, by namespace.
 func (s *Server) Unreachable() map[string][]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

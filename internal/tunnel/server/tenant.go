@@ -26,6 +26,9 @@ const (
 	lateAfter        = 3
 	failOverAfter    = 10
 	unreachableAfter = 50
+	// cutOffLead is how long only one connector must be cut off before that is reported. If the targets are
+	// down for both, the other one notices that only after it has been selected.
+	cutOffLead = 80
 
 	// The other connector must have answered for this long, which shows that the proxy is not at fault.
 	failOverLead = 4
@@ -50,9 +53,24 @@ type lane struct {
 	pingNow bool
 	// carrier is the peer to which WireGuard sends the lane's packets.
 	carrier tunnel.Key
-	// limited is from the last answer.
+	// limited and cutOff are from the last answer.
 	limited []ping.AliasPort
+	cutOff  bool
+	// cutOffAlone is the time for which the other connector has reached the targets while this one has not.
+	cutOffAlone int
 }
+
+// isBetterThan reports whether new connections should go to l rather than to other, if both answer. A draining
+// connector still serves for a while, so it is better than one that is cut off.
+func (l *lane) isBetterThan(other *lane) bool {
+	if l.cutOff != other.cutOff {
+		return other.cutOff
+	}
+	return l.state == ping.Serving && other.state == ping.Draining
+}
+
+// works reports whether the connector answers, and is not to blame for silent targets.
+func (l *lane) works() bool { return l.reachable() && l.cutOffAlone < cutOffLead }
 
 func (l *lane) running() bool   { return l.state == ping.Serving || l.state == ping.Draining }
 func (l *lane) reachable() bool { return l.running() && l.waiting < unreachableAfter }
@@ -75,7 +93,7 @@ type tenant struct {
 	selected int
 	// ticks starts at a different value for each tenant, which spreads the pings.
 	ticks int
-	// reported is what the Server last announced as reachable.
+	// reported is what the Server last announced as working.
 	reported [tunneladdr.Lanes]bool
 }
 
@@ -163,6 +181,11 @@ func (t *tenant) tick(send func(netip.Addr, ping.Request)) {
 		} else if l.behind > 0 {
 			l.behind++
 		}
+		if l.cutOff && other.reachable() && !other.cutOff {
+			l.cutOffAlone++
+		} else {
+			l.cutOffAlone = 0
+		}
 
 		interval := standbyInterval
 		if i == t.selected || l.state == ping.Draining {
@@ -212,7 +235,7 @@ func (t *tenant) receive(from netip.Addr, reply ping.Reply) {
 			other.behind = max(other.behind, 1)
 		}
 	}
-	l.slot, l.state = slot, reply.State
+	l.slot, l.state, l.cutOff = slot, reply.State, reply.CutOff
 }
 
 // limitedTargets returns the targets that the tenant's reachable connectors report as having lost connections to
@@ -229,14 +252,13 @@ func (t *tenant) limitedTargets() (targets []netip.AddrPort) {
 	return targets
 }
 
-// steer moves new connections to the standby connector if the selected one has failed or is draining, and returns
+// steer moves new connections to the standby connector if the selected one has failed or is worse, and returns
 // the WireGuard routes that change. The packets of a dead connector's lane also go to the other one, which resets
 // those TCP connections and continues those UDP flows.
 func (t *tenant) steer() (routes []wgtypes.PeerConfig) {
 	current, standby := &t.lanes[t.selected], &t.lanes[1-t.selected]
 	failed := !current.running() || current.silent()
-	yields := current.state == ping.Draining && standby.state == ping.Serving
-	if (failed || yields) && standby.running() && standby.waiting < failOverAfter {
+	if (failed || standby.isBetterThan(current)) && standby.running() && standby.waiting < failOverAfter {
 		t.selected = 1 - t.selected
 		current.pingNow, standby.pingNow = true, true
 	}

@@ -67,6 +67,34 @@ func TestTenantSteering(t *testing.T) {
 	}
 }
 
+func TestCutOffConnectorIsAvoidedAndReported(t *testing.T) {
+	serving := ping.Reply{State: ping.Serving}
+	draining := ping.Reply{State: ping.Draining}
+	cutOff := ping.Reply{State: ping.Serving, CutOff: true}
+	cutOffAndDraining := ping.Reply{State: ping.Draining, CutOff: true}
+	for name, test := range map[string]struct {
+		first, second ping.Reply
+		selected      int
+		firstWorks    bool
+	}{
+		"one is cut off":               {cutOff, serving, 1, false},
+		"the Pods are down for both":   {cutOff, cutOff, 0, true},
+		"a drain while they are":       {cutOffAndDraining, cutOff, 1, true},
+		"a drain of the only good one": {draining, cutOff, 0, true},
+	} {
+		tenant := connectedTenant(0)
+		for range 2 * cutOffLead {
+			tenant.tick(func(netip.Addr, ping.Request) {})
+			tenant.receive(ping.Address(tenant.block, 0, 0), test.first)
+			tenant.receive(ping.Address(tenant.block, 1, 0), test.second)
+			tenant.steer()
+		}
+		if works := tenant.lanes[0].works(); tenant.selected != test.selected || works != test.firstWorks {
+			t.Errorf("%s: lane %d is selected, and lane 0 works: %t", name, tenant.selected, works)
+		}
+	}
+}
+
 func TestIdleTenantNeedsFewPings(t *testing.T) {
 	if pings := simulate(connectedTenant(0), 100, ping.Serving, ping.Serving); pings > 30 {
 		t.Errorf("%d pings in 10 seconds", pings)

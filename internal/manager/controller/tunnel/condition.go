@@ -96,7 +96,8 @@ func (v poolView) evaluate(t *v1alpha1.Tenant, version proxystate.Version, p *pr
 	case !complete:
 		return waiting
 	case len(reachable) < tunneladdr.Lanes:
-		message := fmt.Sprintf("Only one connector answers proxy %s. Check the Pod fairlead-connector-%d.", p.Name, 1-reachable[0])
+		message := fmt.Sprintf("Only one connector works for proxy %s. The other does not answer it, or cannot reach the Pods. "+
+			"Check the Pod fairlead-connector-%d, its logs and its Node's network.", p.Name, 1-reachable[0])
 		return metav1.Condition{Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonConnectorUnreachable, Message: message}
 	}
 	return metav1.Condition{
