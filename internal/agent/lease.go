@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/version"
 	"fairlead.dev/fairlead/internal/util/wake"
@@ -28,8 +29,13 @@ import (
 )
 
 const (
-	leasePeriod = 60 * time.Second
+	leasePeriod = tenancy.AgentRenewInterval
 	leaseRetry  = 5 * time.Second
+	// identityPeriod lets every second renewal skip the reads of the hub's UID and the Tenant.
+	identityPeriod = leasePeriod * 3 / 2
+	// unreachableAfter is the number of renewals in a row that must fail to read from the tenant cluster before
+	// the agent reports that. The second follows after leaseRetry, so a quick restart of the API server is ignored.
+	unreachableAfter = 2
 	// requestTimeout limits each step of a registration.
 	requestTimeout = apiretry.RequestTimeout
 	// renewalTimeout limits each step of a renewal. It exceeds the 15 s for which the API server queues a
@@ -54,6 +60,10 @@ type leaseRenewer struct {
 	newest func(context.Context) ([]client.Object, error)
 
 	lastRenewal metav1.MicroTime
+	// identityRead is when the hub's UID and the Tenant were last checked, or zero if that is due.
+	identityRead time.Time
+	// tenantFailures counts the consecutive renewals that could not read from the tenant cluster.
+	tenantFailures int
 	// verified holds the resource versions of the objects that the hub had before lastRenewal. A restore
 	// that loses one of them also loses that renewal, so an idle agent need not read them again.
 	verified map[types.UID]string
@@ -66,6 +76,7 @@ func (l *leaseRenewer) Start(ctx context.Context) error {
 	for l.registrar.hubProber.WaitWhileStarting(ctx) == nil {
 		select {
 		case <-l.trigger: // This renewal also serves the reconnection that it has waited for.
+			l.identityRead = time.Time{}
 		default:
 		}
 
@@ -77,12 +88,16 @@ func (l *leaseRenewer) Start(ctx context.Context) error {
 		wait := backoff.Jitter(leasePeriod, 0.8, 1)
 		if err != nil {
 			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.registrar.namespace, "err", err)
+			l.identityRead = time.Time{}
+		}
+		if err != nil || l.tenantFailures > 0 && l.tenantFailures < unreachableAfter {
 			wait = backoff.Jitter(leaseRetry, 0.5, 1.5)
 		}
 
 		select {
 		case <-time.After(wait):
 		case <-l.trigger:
+			l.identityRead = time.Time{}
 		case <-ctx.Done():
 			return nil
 		}
@@ -97,14 +112,8 @@ func (l *leaseRenewer) renewNow() {
 // renew renews the Lease. sessionErr means that the agent must restart, for example because the hub
 // was restored from a backup. err is a failure that can be retried.
 func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
-	s, err := l.registrar.resumeLookup(ctx, &identityLookup{}, renewalTimeout)
-	if err != nil && s.clusterUID != "" {
-		return nil, err
-	}
-	if err == nil { // An unreachable tenant cluster does not block the renewal.
-		if sessionErr := l.session.validate(s); sessionErr != nil {
-			return sessionErr, nil
-		}
+	if sessionErr, err := l.checkIdentity(ctx); sessionErr != nil || err != nil {
+		return sessionErr, err
 	}
 	known, err := l.newest(ctx)
 	if err != nil {
@@ -120,7 +129,12 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	if sessionErr := l.checkLeaseRollback(current); sessionErr != nil {
 		return sessionErr, nil
 	}
-	renewed, err := l.registrar.renewLease(ctx, l.session.clusterUID, l.session.syncedEpoch.Load(), renewalTimeout)
+	content := leaseContent{
+		clusterUID:           l.session.clusterUID,
+		epoch:                l.session.syncedEpoch.Load(),
+		apiServerUnreachable: l.tenantFailures >= unreachableAfter,
+	}
+	renewed, err := l.registrar.renewLease(ctx, content, renewalTimeout)
 	l.metrics.RecordWrite(syncer.Hub, "lease", err)
 	if err != nil {
 		return nil, err
@@ -133,6 +147,31 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	}
 	l.metrics.LeaseRenewed.Set(float64(l.lastRenewal.Unix()))
 	return nil, nil
+}
+
+// checkIdentity returns sessionErr if either cluster was replaced, or the Tenant was bound to another. An
+// unreachable tenant cluster is no error, so that the Lease can report it.
+func (l *leaseRenewer) checkIdentity(ctx context.Context) (sessionErr, err error) {
+	reading, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	uid, err := clusterUID(reading, l.registrar.tenant)
+	if err != nil {
+		l.tenantFailures++
+		l.log.Warn("failed to read from this cluster's API server", "err", err)
+		return nil, nil
+	}
+	l.tenantFailures = 0
+	if uid == l.session.clusterUID && time.Since(l.identityRead) < identityPeriod {
+		return nil, nil
+	}
+
+	lookup := &identityLookup{clusterUID: cachedResponse[string]{value: uid, at: time.Now()}}
+	s, err := l.registrar.resumeLookup(ctx, lookup, renewalTimeout)
+	if err != nil {
+		return nil, err
+	}
+	l.identityRead = time.Now()
+	return l.session.validate(s), nil
 }
 
 // checkLeaseRollback returns errHubRestored if the Lease in the hub is older than this agent's last
@@ -218,14 +257,24 @@ func leaseEpoch(l *coordinationv1.Lease) int64 {
 	return n
 }
 
-// renewLease applies the agent's Lease and returns the new renew time. The Lease tells the manager that the agent is
-// alive, which cluster it runs in, and the last hub recovery (epoch) after which it has rewritten its objects.
-func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int64, timeout time.Duration) (metav1.MicroTime, error) {
+// leaseContent is what an agent's Lease tells the manager, besides that the agent is alive.
+type leaseContent struct {
+	clusterUID string
+	// epoch is the last hub recovery after which the agent has rewritten its objects, or 0.
+	epoch                int64
+	apiServerUnreachable bool
+}
+
+// renewLease applies the agent's Lease and returns the new renew time.
+func (c *Registrar) renewLease(ctx context.Context, content leaseContent, timeout time.Duration) (metav1.MicroTime, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	annotations := map[string]string{v1alpha1.AnnotationClusterUID: clusterUID, v1alpha1.AnnotationVersion: version.String()}
-	if epoch > 0 {
-		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(epoch, 10)
+	annotations := map[string]string{v1alpha1.AnnotationClusterUID: content.clusterUID, v1alpha1.AnnotationVersion: version.String()}
+	if content.epoch > 0 {
+		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(content.epoch, 10)
+	}
+	if content.apiServerUnreachable {
+		annotations[v1alpha1.AnnotationAPIServerUnreachable] = "true"
 	}
 	if kinds := c.watches.AnnotationValue(); kinds != "" {
 		annotations[watchhealth.Annotation] = kinds
@@ -236,12 +285,30 @@ func (c *Registrar) renewLease(ctx context.Context, clusterUID string, epoch int
 	now := metav1.NewMicroTime(time.Now().Truncate(time.Microsecond))
 	a := apply.Lease(v1alpha1.AgentLease, c.namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().
 		WithHolderIdentity(c.instance).
-		WithLeaseDurationSeconds(int32(3 * leasePeriod / time.Second)).
+		WithLeaseDurationSeconds(int32(tenancy.AgentLeaseDuration / time.Second)).
 		WithRenewTime(now))
 	if err := c.hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager), client.ForceOwnership); err != nil {
 		return metav1.MicroTime{}, fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return now, nil
+}
+
+// reportUnreachableAPIServer renews the Lease for an agent whose controllers have stopped, because it could
+// not keep its leadership without its API server. It does nothing unless this process was the last to renew the
+// Lease, because another replica may be working.
+func (c *Registrar) reportUnreachableAPIServer(ctx context.Context) error {
+	lease, err := c.getLease(ctx, requestTimeout)
+	if err != nil || lease == nil || ptr.Deref(lease.Spec.HolderIdentity, "") != c.instance {
+		return err
+	}
+
+	content := leaseContent{
+		clusterUID:           lease.Annotations[v1alpha1.AnnotationClusterUID],
+		epoch:                leaseEpoch(lease),
+		apiServerUnreachable: true,
+	}
+	_, err = c.renewLease(ctx, content, requestTimeout)
+	return err
 }
 
 // recordRejectedCluster annotates the agent's Lease to tell the hub administrator that a second

@@ -92,6 +92,7 @@ func (c *Registrar) WaitReason() string {
 // Failed requests are retried with exponential backoff, which resets whenever a request succeeds.
 func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 	wait, requested, lookup := initialRegisterBackoff, map[string]time.Time{}, &identityLookup{}
+	nextReport := time.Now().Add(leaseRetry)
 	for {
 		b, progressed := c.tryRegister(ctx, lookup, requested)
 		if b != nil {
@@ -100,6 +101,13 @@ func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 		}
 		if progressed {
 			wait = initialRegisterBackoff
+		}
+
+		if lookup.tenantClusterFailed && time.Now().After(nextReport) {
+			nextReport = time.Now().Add(leasePeriod)
+			if err := c.reportUnreachableAPIServer(ctx); err != nil {
+				c.log.Warn("failed to tell the hub that this cluster's API server is unreachable", "err", err)
+			}
 		}
 		if !backoff.Sleep(ctx, wait) {
 			return nil, fmt.Errorf("waiting for Tenant %s: %w", c.tenantName, ctx.Err())
@@ -144,7 +152,7 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 	}
 	var err error
 	if s.boundUID == "" {
-		_, err = c.renewLease(ctx, s.clusterUID, 0, requestTimeout)
+		_, err = c.renewLease(ctx, leaseContent{clusterUID: s.clusterUID}, requestTimeout)
 	} else {
 		err = recordRejectedCluster(ctx, c.hub, c.namespace, s.clusterUID)
 	}
@@ -194,6 +202,8 @@ type identityLookup struct {
 	clusterUID, hubUID cachedResponse[string]
 	tenant             cachedResponse[tenantcopy.Copy]
 	responses          int // total number of successful responses
+	// tenantClusterFailed is true if the last lookup could not read from the tenant cluster.
+	tenantClusterFailed bool
 }
 
 type cachedResponse[T any] struct {
@@ -224,7 +234,9 @@ func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup, timeout
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s := identity{}
-	if err := l.clusterUID.get(l, func() (string, error) { return clusterUID(ctx, c.tenant) }); err != nil {
+	err := l.clusterUID.get(l, func() (string, error) { return clusterUID(ctx, c.tenant) })
+	l.tenantClusterFailed = err != nil
+	if err != nil {
 		return s, err
 	}
 	s.clusterUID = l.clusterUID.value

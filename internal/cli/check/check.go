@@ -309,7 +309,7 @@ func (r *Report) checkAgents(f *Facts) {
 			c.State, c.Message, c.Since, c.Fix = output.Broken, x.Reason+": "+x.Message, &x.LastTransitionTime, output.Fix(x.Reason)
 		case f.AgentLeases != nil && !seen:
 			c.State, c.Message, c.Fix = output.Broken, "the agent has never connected to the hub", "Install the agent with fairlead join "+t.Name+", or check its logs for connection errors."
-		case seen && f.Now.Sub(renewal.RenewTime) > agentLeaseTimeout:
+		case seen && f.Now.Sub(renewal.RenewTime) > renewal.Timeout.Duration:
 			c.State, c.Message = output.Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", output.FormatDuration(f.Now.Sub(renewal.RenewTime)))
 			c.Since, c.Fix = &metav1.Time{Time: renewal.RenewTime}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
 		case renewal.RejectedCluster != "":
@@ -360,10 +360,6 @@ func (r *Report) checkTokens(f *Facts) {
 		r.add(Result{Area: areaTokens, Object: output.Count(len(valid), "token"), State: output.OK, Message: "renewed automatically, and valid for at least " + output.FormatDuration(slices.Min(valid))})
 	}
 }
-
-// agentLeaseTimeout is the Lease age at which an agent counts as disconnected. Agents renew every
-// minute.
-const agentLeaseTimeout = 3 * time.Minute
 
 // checkTenantCluster checks the cluster that --tenant-context selects: its Kubernetes version, whether it is bound to
 // the expected Tenant, the agent's RBAC, and the Gateway API CRDs.

@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/minversion"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -140,8 +141,12 @@ func agentLeases(ctx context.Context, h *inspect.Hub) (map[string]AgentLease, er
 	out := map[string]AgentLease{}
 	for _, l := range leases {
 		if l.Spec.RenewTime != nil {
-			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
-				TokenExpires: l.Annotations[v1alpha1.AnnotationTokenExpires]}
+			out[l.Namespace] = AgentLease{
+				RenewTime:       l.Spec.RenewTime.Time,
+				Timeout:         metav1.Duration{Duration: tenancy.AgentTimeout(l)},
+				RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
+				TokenExpires:    l.Annotations[v1alpha1.AnnotationTokenExpires],
+			}
 		}
 	}
 	return out, nil

@@ -6,6 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/tenancy"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Facts is the cluster state that Diagnose evaluates.
@@ -73,6 +74,8 @@ type Server struct {
 
 // AgentLease holds the renewal time and annotations of an agent's Lease.
 type AgentLease struct {
+	// Timeout is how long after RenewTime the agent counts as connected.
+	Timeout         metav1.Duration
 	RenewTime       time.Time
 	RejectedCluster string
 	// TokenExpires is in RFC 3339 format, or empty if the agent does not renew a token.

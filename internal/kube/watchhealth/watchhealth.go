@@ -23,8 +23,9 @@ const Annotation = "fairlead.dev/failing-watches"
 
 // The manager reports this reason on the Tenant's condition Degraded.
 const (
-	// ReasonWatchFailing: the Tenant's agent cannot list or watch the kinds in the message, so it misses
-	// their changes; find the error in the agent's logs, and check its RBAC permissions.
+	// ReasonWatchFailing: the Tenant's agent cannot reach its own API server, or cannot list or watch the kinds
+	// in the message, so it misses changes; find the error in the agent's logs, and check that server and the
+	// agent's RBAC permissions.
 	ReasonWatchFailing = "WatchFailing"
 )
 

@@ -71,7 +71,7 @@ func (h *tenantSimulator) addTenantsWithoutAgents(ctx context.Context) error {
 	})
 }
 
-// renewLease makes the requests that an agent makes every minute.
+// renewLease makes the requests of an agent that renews its Lease and checks the identity of the hub.
 func (t *simulatedTenant) renewLease(ctx context.Context) error {
 	lease := coordinationapply.Lease(v1alpha1.AgentLease, t.name).
 		WithAnnotations(map[string]string{v1alpha1.AnnotationClusterUID: t.name}).

@@ -320,7 +320,7 @@ func (f *fleetBench) sampleMemory(sample *fleetSample) error {
 	return err
 }
 
-// measureIdleFleet measures what idle agents cost the hub, for at most one period of their Leases.
+// measureIdleFleet measures what idle agents cost the hub, for at most a minute.
 func (f *fleetBench) measureIdleFleet(ctx context.Context) error {
 	period := min(f.options.idlePeriod, time.Minute)
 	done := f.startProfiles("idle-fleet")

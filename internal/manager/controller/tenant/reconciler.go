@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/manager/overlap"
 	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -454,11 +455,11 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant, f *st
 	if v := lease.Annotations[v1alpha1.AnnotationVersion]; versionPattern.MatchString(v) {
 		s.version = v
 	}
-	left := s.agent.observe(renewal, r.Now())
+	left := s.agent.observe(renewal, r.Now(), tenancy.AgentTimeout(lease))
 	f.lease, f.leaseExpired = lease, left <= 0
 	requeueAfter := max(left, 0)
 	if value := lease.Annotations[v1alpha1.AnnotationRejectedCluster]; value != "" {
-		if left := s.rejected.observe(value, r.Now()); left > 0 {
+		if left := s.rejected.observe(value, r.Now(), rejectionTimeout); left > 0 {
 			f.rejectedCluster, _, _ = strings.Cut(value, " ")
 			requeueAfter = cmp.Or(min(requeueAfter, left), left)
 		}
@@ -474,13 +475,13 @@ func (r *Reconciler) forgetAgent(tenant string) {
 }
 
 // observe records the current value and returns the time until the heartbeat expires.
-func (s *heartbeat) observe(value string, now time.Time) time.Duration {
+func (s *heartbeat) observe(value string, now time.Time, timeout time.Duration) time.Duration {
 	if s.seen.IsZero() || s.value != value {
 		*s = heartbeat{value, now}
 	}
-	return agentLeaseTimeout - now.Sub(s.seen)
+	return timeout - now.Sub(s.seen)
 }
 
-// agentLeaseTimeout is how long after its last Lease renewal an agent still counts as connected.
-// Agents renew every minute.
-const agentLeaseTimeout = 150 * time.Second
+// rejectionTimeout is how long the attempt of an agent in the wrong cluster is reported. Such an agent tries
+// again at least once a minute.
+const rejectionTimeout = 150 * time.Second

@@ -197,6 +197,10 @@ func failingWatchesMessage(f statusInputs) string {
 	if f.lease == nil || f.leaseExpired {
 		return ""
 	}
+	if f.lease.Annotations[v1alpha1.AnnotationAPIServerUnreachable] != "" {
+		return "The agent cannot reach the API server of its own cluster, so changes there have no effect. " +
+			"Existing load balancers keep working. Check that API server, and the agent's logs."
+	}
 	kinds := watchhealth.FailingKinds(f.lease.Annotations)
 	if len(kinds) == 0 {
 		return ""

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -25,9 +26,6 @@ const (
 	// ResyncTimeout is how long the manager waits for an agent to resynchronize its objects after the
 	// hub is restored from a backup.
 	ResyncTimeout = 24 * time.Hour
-	// agentLeaseTimeout is how long after its last Lease renewal an agent is considered down. Agents
-	// renew every minute.
-	agentLeaseTimeout = 150 * time.Second
 	// checkInterval is the maximum time between checks of whether an agent has exceeded
 	// ResyncTimeout. Periodic checks ensure that the timeout is noticed even if the system clock
 	// jumps.
@@ -202,7 +200,7 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	case left > 0:
 		return min(checkInterval, max(left, time.Second)), nil
 	case a.liveness == agentUnverified:
-		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
+		return a.timeout - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
 		// The agent is running, so extend its deadline. This happens at most once per hub restore.
 		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch)
@@ -255,6 +253,8 @@ type agent struct {
 	liveness liveness
 	// since is the time elapsed since this manager first saw the latest renewal of the agent's Lease.
 	since time.Duration
+	// timeout is the value of since at which the agent counts as down.
+	timeout time.Duration
 	// renewal is the Lease's formatted renew time, or empty if it has none.
 	renewal string
 }
@@ -272,7 +272,7 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 	if uid := l.Annotations[v1alpha1.AnnotationClusterUID]; t.Status.ClusterUID != "" && uid != t.Status.ClusterUID {
 		return agent{liveness: agentExpired}, nil // The Lease belongs to another cluster.
 	}
-	a := agent{}
+	a := agent{timeout: tenancy.AgentTimeout(l)}
 	if s := l.Annotations[v1alpha1.AnnotationEpoch]; s != "" {
 		epoch, err := strconv.ParseInt(s, 10, 64)
 		if err == nil {
@@ -296,7 +296,7 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 	}
 	a.since, a.renewal = r.Now().Sub(s.seen), renewal
 	switch {
-	case a.since >= agentLeaseTimeout:
+	case a.since >= a.timeout:
 		a.liveness = agentExpired
 	case s.renewed:
 		a.liveness = agentLive
