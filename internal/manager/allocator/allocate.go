@@ -63,6 +63,10 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 			d = k.decide(n)
 		}
 		delete(k.partial, n.Ref)
+		delete(k.singleStack, n.Ref)
+		if d.PrefersAnotherFamily {
+			k.singleStack[n.Ref] = true
+		}
 		if d.IsPending() {
 			k.waiters[n.Ref] = waiter{n, d.Reason, d.Message}
 			k.unlockAndNotify()

@@ -72,6 +72,7 @@ type Allocator struct {
 	conflicts       map[string]ClaimConflict
 	waiters         map[ipam.Ref]waiter
 	partial         map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
+	singleStack     map[ipam.Ref]bool   // requests that prefer another IP family, which no pool has
 	published       map[netip.Addr]bool // the published addresses of waiters
 	dirty           bool                // whether the queued requests need to be retried
 	awaitingProxies bool                // whether a queued request is waiting for proxies
@@ -121,7 +122,8 @@ type waiter struct {
 func New(o Options) *Allocator {
 	return &Allocator{
 		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, inFlight: map[string][]types.UID{}, unwritten: map[string]refSet{},
-		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
+		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, singleStack: map[ipam.Ref]bool{},
+		changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
 		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, published: map[netip.Addr]bool{},
 	}
 }
@@ -230,17 +232,18 @@ func (k *Allocator) reserve(d ipam.Decision, n ipam.Request) {
 	}
 }
 
-// SetPools replaces the AddressPools and retries the queued requests. It also enqueues the LoadBalancers
-// whose NAT mapping has changed or whose addresses come from DHCP.
+// SetPools replaces the AddressPools and retries the queued requests. It also enqueues the other LoadBalancers
+// whose result may change: those in a pool whose settings differ, and those that prefer another
+// IP family.
 func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
-	before := k.allocations.NATs()
+	before := k.allocations.PoolsByName()
 	k.allocations.SetPools(pools)
-	k.toEnqueue = append(k.toEnqueue, k.allocations.HoldersWithChangedNAT(before)...)
+	k.toEnqueue = append(k.toEnqueue, k.allocations.HoldersInChangedPools(before)...)
 	for _, p := range pools {
 		k.changedPools[p.Name] = struct{}{}
 	}
-	k.toEnqueue = append(k.toEnqueue, k.allocations.LeaseHolders()...)
+	k.toEnqueue = slices.AppendSeq(k.toEnqueue, maps.Keys(k.singleStack))
 	k.dirty = true
 	k.unlockAndNotify()
 }
@@ -329,6 +332,7 @@ func (k *Allocator) RemoveWaiter(r ipam.Ref) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.waiters, r)
+	delete(k.singleStack, r)
 	delete(k.partial, r)
 }
 

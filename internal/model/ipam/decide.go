@@ -40,6 +40,8 @@ type Decision struct {
 	AwaitedReleases []Scope
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
+	// PrefersAnotherFamily is true if the LoadBalancer would take a second IP family, but no pool has it.
+	PrefersAnotherFamily bool
 	// Reason and Message explain why the request is not fully satisfied, for use in a condition. They
 	// never name another tenant's objects.
 	Reason, Message string
@@ -139,6 +141,7 @@ func (c *chooser) decide() Decision {
 	if missing != nil && missing.Reason != clusterv1.ReasonFamilyNotInPool {
 		c.recordProblem(missing)
 	}
+	d.PrefersAnotherFamily = missing != nil && missing.Reason == clusterv1.ReasonFamilyNotInPool
 	d.Surplus = c.releasable(without(allocated, d.Steps))
 	return c.finish(d)
 }

@@ -156,28 +156,3 @@ func (l *Allocations) NATOf(pool string) NAT {
 	}
 	return NAT{}
 }
-
-// NATs returns the NAT of each pool.
-func (l *Allocations) NATs() map[string]NAT {
-	out := make(map[string]NAT, len(l.pools))
-	for name, p := range l.pools {
-		out[name] = p.NAT
-	}
-	return out
-}
-
-// HoldersWithChangedNAT returns the LoadBalancers whose NAT differs from an earlier result of
-// [Allocations.NATs]. After a pool's mapping to public addresses is edited, the manager reconciles them to
-// publish the new addresses.
-func (l *Allocations) HoldersWithChangedNAT(before map[string]NAT) (out []Ref) {
-	for _, e := range l.entries {
-		was, is := before[e.Pool], l.NATOf(e.Pool)
-		if was.Invalid == is.Invalid && slices.Equal(was.Mappings, is.Mappings) {
-			continue
-		}
-		for _, h := range e.Holders {
-			out = append(out, h.Ref)
-		}
-	}
-	return out
-}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"net/netip"
+	"reflect"
 	"slices"
 )
 
@@ -131,17 +132,36 @@ func (l *Allocations) HasExternalLoadBalancer(pool string) bool {
 	return l.pools[pool] != nil && l.pools[pool].ExternalLoadBalancer
 }
 
-// LeaseHolders returns the LoadBalancers whose addresses come from DHCP. The manager reconciles them whenever
-// the pools change, because an address that has lost its lease must be replaced.
-func (l *Allocations) LeaseHolders() (out []Ref) {
+// PoolsByName returns the arguments of the last call to SetPools.
+func (l *Allocations) PoolsByName() map[string]Pool {
+	pools := make(map[string]Pool, len(l.pools))
+	for name, p := range l.pools {
+		pools[name] = p.Pool
+	}
+	return pools
+}
+
+// HoldersInChangedPools returns the LoadBalancers whose pool differs from an earlier result of
+// [Allocations.PoolsByName]. The manager reconciles them, for example to publish a new NAT address, or to replace an
+// address that has lost its DHCP lease.
+func (l *Allocations) HoldersInChangedPools(before map[string]Pool) (holders []Ref) {
+	changed := map[string]bool{}
+	for name := range before {
+		changed[name] = true
+	}
+	for name, p := range l.pools {
+		changed[name] = !reflect.DeepEqual(p.Pool, before[name])
+	}
+
 	for _, e := range l.entries {
-		if l.IsLeased(e.Pool) {
-			for _, h := range e.Holders {
-				out = append(out, h.Ref)
-			}
+		if !changed[e.Pool] {
+			continue
+		}
+		for _, h := range e.Holders {
+			holders = append(holders, h.Ref)
 		}
 	}
-	return out
+	return holders
 }
 
 // Counts summarizes the state of a pool.
