@@ -33,7 +33,8 @@ func Proxy(o *inspect.Objects, name string) Explanation {
 	process := inspect.ProxyProcessStage(o, p, v)
 	e.Stages = append(e.Stages, registeredStage(o, p), process, inspect.ProxyHubStage(o, p))
 	e.Stages = append(e.Stages, inspect.ProxyKernelStages(p, v)...)
-	if process.State.IsFailing() {
+	e.isServing = v.Serving() && v.Fitness != v1alpha1.ProxyFailing
+	if process.State.IsFailing() && !e.isServing {
 		e.Stages = append(e.Stages, skippedStages("applied", "ports", "targets")...)
 	} else {
 		e.Stages = append(e.Stages, appliedStage(o, p, v), portsStage(v), proxyTargetsStage(o, v))

@@ -20,6 +20,8 @@ type Explanation struct {
 	Served bool `json:"served"`
 	// Partial is true if the hub was not read, or if requests failed. The Stages may then miss a fault.
 	Partial bool `json:"partial,omitempty"`
+	// isServing is true for a Proxy that serves its configuration, whatever else is wrong with it.
+	isServing bool
 	// Degraded is true if a proxy that should serve the object has a fault, even if others serve it.
 	Degraded bool           `json:"degraded,omitempty"`
 	Stages   []output.Stage `json:"stages"`

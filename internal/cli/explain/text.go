@@ -83,6 +83,8 @@ func (e *Explanation) WriteText(w io.Writer) error {
 		p.Line("The load balancer is configured, but not reachable from this host.")
 	case first.State == output.Waiting:
 		p.Line("%s; see the %q line above.", words.waiting, first.Name)
+	case e.isServing && first.Name == "process":
+		p.Line("Serving, but with a fault; see the %q line above.", first.Name)
 	default:
 		p.Line("%s; see the %q line above.", words.broken, first.Name)
 	}
