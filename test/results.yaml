@@ -5,6 +5,7 @@ bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed
 bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:25Z","seconds":29}
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
 capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
+cilium: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"failed","date":"2027-01-05T06:37:34Z","seconds":1029,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:23:26Z","seconds":436}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
@@ -16,7 +17,7 @@ dead-peers: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passe
 demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:23:21Z","seconds":171}
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:51Z","seconds":47}
-envoy-upgrade: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:55:13Z","seconds":363}
+envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:43:46Z","seconds":1095}
 gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
@@ -30,13 +31,13 @@ ipv6: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","da
 kine: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:04Z","seconds":54}
 limits: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:15:02Z","seconds":161}
 neighbors: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:28Z","seconds":292}
-next-version: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:47:46Z","seconds":167}
+next-version: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"failed","date":"2027-01-05T06:46:25Z","seconds":191,"lastFailure":"2027-01-05T06:46:25Z"}
 oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:59Z","seconds":281}
 power-cut: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:03:58Z","seconds":157}
 providers: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:38Z","seconds":104}
 race-sample: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:44:57Z","seconds":70}
 random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
-rollback: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:07:18Z","seconds":380}
+rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:29:10Z","seconds":82}
 services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:48:32Z","seconds":683}
 simulation: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:12:20Z","seconds":64}
