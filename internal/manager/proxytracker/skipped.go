@@ -4,11 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/proxystate"
-	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -127,10 +123,4 @@ func (s *Skipped) Forget(key types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.objects, key)
-}
-
-// HasWarning reports whether the Degraded condition warns of a skipped proxy. See [Skipped].
-func HasWarning(conditions []metav1.Condition) bool {
-	degraded := meta.FindStatusCondition(conditions, clusterv1.ConditionDegraded)
-	return degraded != nil && degraded.Reason == v1alpha1.ReasonLeaseExpired
 }

@@ -5,10 +5,14 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/verdict"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Verdict returns the proxy's verdict as far as the hub knows it. Its addresses are those behind external load
@@ -72,7 +76,16 @@ func (p *Proxy) keepsTraffic(pool []*Proxy) bool {
 func NotInForce(proxies []string) Problem {
 	return Problem{
 		Reason: v1alpha1.ReasonLeaseExpired,
-		Message: fmt.Sprintf("the last change is not in force everywhere: clients that still reach proxy %s get the previous "+
-			"configuration, including its access rules; ask the hub administrator to reconnect or fence that proxy", diagnostic.List(proxies, 3)),
+		Message: fmt.Sprintf("the last change is %s: clients that still reach proxy %s get the previous configuration, including "+
+			"its access rules; ask the hub administrator to reconnect or fence that proxy", notInForce, diagnostic.List(proxies, 3)),
 	}
+}
+
+const notInForce = "not in force everywhere"
+
+// WarnsNotInForce reports whether an object's Degraded condition has the warning of NotInForce. The condition has
+// only one reason, so the warning is only a part of the message while traffic also fails.
+func WarnsNotInForce(conditions []metav1.Condition) bool {
+	degraded := meta.FindStatusCondition(conditions, clusterv1.ConditionDegraded)
+	return degraded != nil && (degraded.Reason == v1alpha1.ReasonLeaseExpired || strings.Contains(degraded.Message, notInForce))
 }

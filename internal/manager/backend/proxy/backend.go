@@ -218,7 +218,7 @@ func (b *Backend) skippedProxies(f *evaluation) []proxystate.Problem {
 	version := proxytracker.Version{
 		Pool:       f.pool,
 		Need:       b.settingsVersions(f),
-		HasWarning: proxytracker.HasWarning(f.LoadBalancer.Status.Conditions),
+		HasWarning: proxystate.WarnsNotInForce(f.LoadBalancer.Status.Conditions),
 	}
 	return b.skipped.Warnings(b.Tracker, client.ObjectKeyFromObject(f.LoadBalancer), version)
 }

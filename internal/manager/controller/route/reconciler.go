@@ -261,7 +261,7 @@ func (r *Reconciler) skippedProxies(in *inputs) []proxystate.Problem {
 	version := proxytracker.Version{
 		Pool:       in.class.Spec.Proxy.Pool,
 		Need:       r.settingsVersions(in),
-		HasWarning: proxytracker.HasWarning(in.route.Status.Conditions),
+		HasWarning: proxystate.WarnsNotInForce(in.route.Status.Conditions),
 	}
 	return r.skipped.Warnings(r.tracker, client.ObjectKeyFromObject(in.route), version)
 }
@@ -475,14 +475,19 @@ func (in *inputs) selectedGroups(yield func(*v1alpha1.TargetGroup) bool) {
 }
 
 // degradation returns what does not work in a programmed Route, or nil. The result becomes the Route's
-// Degraded condition. A failed tunnel is reported alone, and other problems are joined with the most severe
-// first.
+// Degraded condition. The problems are joined with the most severe first. A failed tunnel hides all others,
+// apart from a proxy that lacks the last change.
 func (in *inputs) degradation() *diagnostic.Problem {
 	class := in.route.Spec.ClassName
 	if in.class != nil {
 		class = in.class.Name
 	}
 	if down := translate.TunnelFailure(in.tenant, class, in.selectedGroups); down != nil && len(in.route.Spec.Backends) > 0 {
+		for _, p := range in.proxies.Degraded {
+			if p.Reason == v1alpha1.ReasonLeaseExpired {
+				down.Message = diagnostic.Sentence(down.Message) + " " + diagnostic.Sentence(p.Message)
+			}
+		}
 		return down
 	}
 
