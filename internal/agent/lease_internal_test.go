@@ -38,6 +38,7 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	l := &leaseRenewer{
 		registrar: &Registrar{tenant: api, hub: api, namespace: "t"},
 		session:   &Session{},
+		log:       slog.New(slog.DiscardHandler),
 		metrics:   syncer.NewMetrics("t"),
 		newest:    func(context.Context) ([]client.Object, error) { return []client.Object{cached}, nil },
 	}
@@ -54,6 +55,37 @@ func TestLeaseRenewalReadsOnlyChangedObjects(t *testing.T) {
 	cached.ResourceVersion = "6"
 	if sessionErr, err := l.renew(t.Context()); !errors.Is(sessionErr, errHubRestored) {
 		t.Errorf("got %v and %v after the hub lost a change, want errHubRestored", sessionErr, err)
+	}
+}
+
+func TestLeaseReportsUnreachableAPIServer(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	hub := fake.NewClientBuilder().WithScheme(scheme).Build()
+	refuse := func(context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption) error {
+		return errors.New("connection refused")
+	}
+	l := &leaseRenewer{
+		registrar: &Registrar{tenant: interceptor.NewClient(hub, interceptor.Funcs{Get: refuse}), hub: hub, namespace: "t"},
+		session:   &Session{},
+		log:       slog.New(slog.DiscardHandler),
+		metrics:   syncer.NewMetrics("t"),
+		newest:    func(context.Context) ([]client.Object, error) { return nil, nil },
+	}
+
+	for renewal, want := range []string{"", "true"} {
+		if err := errors.Join(l.renew(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		lease, err := l.registrar.getLease(t.Context(), requestTimeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := lease.Annotations[v1alpha1.AnnotationAPIServerUnreachable]; got != want {
+			t.Errorf("renewal %d has the annotation %q, want %q", renewal, got, want)
+		}
 	}
 }
 

@@ -30,3 +30,16 @@ func TestPathTestsForgetUnansweredRequest(t *testing.T) {
 		}
 	})
 }
+
+func TestPeerSendsRequestedDatagram(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, _, address := l.startPair()
+		for _, port := range []uint16{80, 81} { // The peer sends only to the ports that it serves.
+			a.process.coordinator.RequestDatagram(netip.AddrPortFrom(address, port), func(netip.Addr) bool { return true })
+			l.settle()
+		}
+		if a.datagrams != 1 {
+			t.Errorf("the peer has sent %d datagrams, want 1", a.datagrams)
+		}
+	})
+}

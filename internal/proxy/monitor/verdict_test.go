@@ -2,10 +2,12 @@ package monitor
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/verdict"
 )
@@ -106,5 +108,24 @@ func TestUnconnectedTunnelIsPublishedAsUnchecked(t *testing.T) {
 		if got := e.ImpairedAddresses(); len(got) != 1 || got[0].Unchecked == 0 {
 			t.Errorf("the status lists %+v, want one unchecked address", got)
 		}
+	})
+}
+
+func TestDroppedUDPPortAsksPeerForDatagram(t *testing.T) {
+	run(t, func(e *env) {
+		dns := frontend("dns", serviceAddress)
+		dns.ID.Protocol = lb.UDP
+		shop := tenantWithRoutes(shopNode)
+		shop.Frontends = []*lb.Frontend{dns}
+		e.tenants["shop"] = shop
+		e.setHealth(lb.Healthy, lb.Healthy)
+
+		e.change(func() { e.faults = map[dataplane.PoolRef]dataplane.PathFault{shopPool: dataplane.ForwardDropped} })
+		e.advance(3 * pathInterval)
+		e.change(func() {
+			if !slices.Contains(e.datagrams, netip.AddrPortFrom(serviceAddress, 80)) {
+				t.Errorf("the proxy has asked for datagrams to %v", e.datagrams)
+			}
+		})
 	})
 }
