@@ -5,7 +5,7 @@ bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed
 bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:25Z","seconds":29}
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
 capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
-cilium: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"failed","date":"2027-01-05T06:37:34Z","seconds":1029,"lastFailure":"2027-01-05T06:37:34Z"}
+cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:23:26Z","seconds":436}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
@@ -31,7 +31,7 @@ ipv6: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","da
 kine: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:04Z","seconds":54}
 limits: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:15:02Z","seconds":161}
 neighbors: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:28Z","seconds":292}
-next-version: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"failed","date":"2027-01-05T06:46:25Z","seconds":191,"lastFailure":"2027-01-05T06:46:25Z"}
+next-version: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:31:38Z","seconds":181,"lastFailure":"2027-01-05T06:46:25Z"}
 oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:59Z","seconds":281}
 power-cut: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:03:58Z","seconds":157}
 providers: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:38Z","seconds":104}
