@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -19,8 +20,11 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// upgradeStepTimeout limits each wait of an upgrade, which a second fault can block.
-const upgradeStepTimeout = 25 * time.Second
+const (
+	// upgradeStepTimeout limits each wait of an upgrade, which a second fault can block.
+	upgradeStepTimeout = 25 * time.Second
+	lossPercent        = 5
+)
 
 func (w *world) proxy(p Party) *lan.Proxy { return w.Proxies[p.Number-1] }
 
@@ -67,24 +71,47 @@ func (w *world) inject(f Fault) (repair func() error, err error) {
 	}
 }
 
-// restartProcesses does what a kubelet would. Besides the killed processes, Envoy's supervisor exits if Envoy
-// hangs, and the manager and the agent do if they lose their leadership.
+// restartProcesses does what a kubelet would. It fails for a process that no fault of the round may end.
 func (w *world) restartProcesses() (err error) {
-	processes := []*testkit.Process{w.Hub.APIServer(), w.site.Plane.APIServer(), w.Manager, w.site.Agent}
+	processes := []*testkit.Process{w.Hub.APIServer(), w.Manager}
+	for _, site := range w.sites {
+		processes = append(processes, site.Plane.APIServer(), site.Agent)
+		for _, c := range site.Connectors {
+			processes = append(processes, c.Process)
+		}
+	}
 	for _, p := range w.Proxies {
 		processes = append(processes, p.Process, p.Envoy)
 	}
-	for _, c := range w.site.Connectors {
-		processes = append(processes, c.Process)
-	}
 
 	for _, p := range processes {
-		if !p.Running() {
-			w.note("start %s", p.Name())
-			err = errors.Join(err, p.Start())
+		if p.Running() {
+			continue
 		}
+		if !slices.ContainsFunc(w.faults, func(f Fault) bool { return slices.Contains(w.mayEnd(f), p) }) {
+			w.t.Errorf("%s has exited under %v:\n%s", p.Name(), w.faults, p.LogTail())
+		}
+		w.note("start %s", p.Name())
+		err = errors.Join(err, p.Start())
 	}
 	return err
+}
+
+// mayEnd returns the processes that a fault may end. Besides those that it kills, Envoy's supervisor exits if
+// Envoy hangs, and the manager and the agent do if they lose their leadership.
+func (w *world) mayEnd(f Fault) []*testkit.Process {
+	switch {
+	case f.Action == PowerOff:
+		return []*testkit.Process{w.proxy(f.Party).Process, w.proxy(f.Party).Envoy}
+	case f.Party.Kind == Hub:
+		return []*testkit.Process{w.process(f.Party), w.Manager}
+	case f.Party.Kind == TenantAPI:
+		return []*testkit.Process{w.process(f.Party), w.site.Agent}
+	case f.Action == Kill, f.stops(Envoy), f.isOfControlPlane():
+		return []*testkit.Process{w.process(f.Party)}
+	default:
+		return nil
+	}
 }
 
 func (w *world) freeze(p Party) (repair func() error, err error) {
@@ -155,6 +182,9 @@ func (w *world) partition(f Fault) (repair func() error, _ error) {
 		other = lan.Neighbor{Port: w.proxy(f.Other).Port}
 	case Cluster:
 		other = w.site.Neighbor
+	}
+	if f.Action == Lose {
+		return run(w.Switch, lan.PacketLoss(name, w.proxy(f.Party), other, lossPercent))
 	}
 	return run(w.Switch, lan.Partition(name, w.proxy(f.Party), other, f.Direction))
 }

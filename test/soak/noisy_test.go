@@ -34,16 +34,8 @@ type noisyNeighbor struct {
 }
 
 func (w *world) addNoisyNeighbor(ctx context.Context) {
-	_, err := lan.Shell(w.Remote, fmt.Sprintf("ip address add %s/32 dev lo; ip address add %s/128 dev lo", noisyIPv4, noisyIPv6))
-	w.must(err)
-	_, err = lan.Shell(w.Router, fmt.Sprintf("ip route add %s via fd03::10", noisyIPv6))
-	w.must(err)
-	w.noisy.from = netip.MustParseAddr(noisyIPv4)
-	if w.topology.IPv6 {
-		w.noisy.from = netip.MustParseAddr(noisyIPv6)
-	}
-
-	w.must(w.site.Apply(ctx, w.service(noisyService, "")+w.ingress(noisyIngress, false)))
+	w.noisy.from = w.addClientAddress(noisyIPv4, noisyIPv6)
+	w.must(w.site.Apply(ctx, w.service(noisyService, "")+w.ingress(noisyIngress, "")))
 	routes, err := w.site.ServiceRoutes(ctx, noisyService)
 	w.must(err)
 	w.noisy.service = routes[0].Address
@@ -53,7 +45,7 @@ func (w *world) addNoisyNeighbor(ctx context.Context) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		for _, x := range w.requesters {
-			if x.kind == ingress && x.address.IsValid() {
+			if x.name == "open" && x.address.IsValid() {
 				w.noisy.ingress = netip.AddrPortFrom(x.address, 80)
 				return nil
 			}

@@ -83,7 +83,7 @@ func (t Topology) String() string {
 // Kind is a kind of Party.
 type Kind string
 
-// The kinds of parties. Cluster is the network of the tenant's Nodes, and Clients is the proxies' router.
+// The kinds of parties. Cluster is the network of the first tenant's Nodes, and Clients is the proxies' router.
 // Noisy is one client, with a Service and an Ingress that no other client uses.
 const (
 	Proxy     Kind = "proxy"
@@ -123,6 +123,7 @@ const (
 	Drain     Action = "drain"
 	Upgrade   Action = "upgrade"
 	Partition Action = "partition"
+	Lose      Action = "lose packets between"
 	Flood     Action = "open too many connections as"
 	Stall     Action = "stall downloads as"
 )
@@ -131,7 +132,8 @@ const (
 type Fault struct {
 	Action Action
 	Party  Party
-	// Other and Direction are set for a Partition. A TCP connection fails in both directions if it does in one.
+	// Other is set for Partition and Lose, and Direction for Partition. A TCP connection fails in both
+	// directions if it does in one.
 	Other     Party
 	Direction lan.Direction
 }
@@ -139,6 +141,9 @@ type Fault struct {
 func (f Fault) String() string {
 	if f.Action == Partition {
 		return fmt.Sprintf("partition %s from %s (%s)", f.Party, f.Other, f.Direction)
+	}
+	if f.Action == Lose {
+		return fmt.Sprintf("%s %s and %s", f.Action, f.Party, f.Other)
 	}
 	return strings.TrimSpace(fmt.Sprint(f.Action, " ", f.Party))
 }
@@ -170,8 +175,8 @@ type Changes string
 // Churn can hide a fault, because it makes the proxies compare their addresses.
 const (
 	NoChanges    Changes = "no changes"
-	Restrictions Changes = "new restrictions"
-	Churn        Changes = "new restrictions, addresses and Pods"
+	Restrictions Changes = "new restrictions and passwords"
+	Churn        Changes = "new restrictions, passwords, addresses and Pods"
 )
 
 // Round is a period with one or two faults, followed by their repair.
@@ -196,6 +201,10 @@ func Rounds(seed uint64) iter.Seq[Round] {
 				r.Faults = append(r.Faults, controlPlane.draw())
 			} else {
 				r.Faults = append(r.Faults, dataPlane.draw())
+			}
+
+			if r.Faults[0].Action == FillDisk && r.Changes == NoChanges {
+				r.Changes = Restrictions // Only a change needs space.
 			}
 
 			all := slices.Concat(dataPlaneFaults(random, t), controlPlaneFaults())
@@ -236,12 +245,14 @@ func dataPlaneFaults(random *rand.Rand, t Topology) []Fault {
 	}
 
 	first := one(Proxy, t.Proxies)
+	peer := Party{Kind: Proxy, Number: 1 + first.Number%t.Proxies}
 	faults := []Fault{
 		{Action: Upgrade},
+		{Action: Lose, Party: first, Other: []Party{peer, {Kind: Cluster}, {Kind: Clients}}[random.IntN(3)]},
 		{Action: Kill, Party: one(Envoy, t.Proxies)},
 		{Action: Freeze, Party: one(Envoy, t.Proxies)},
 		{Action: Partition, Party: one(Proxy, t.Proxies), Other: Party{Kind: Hub}, Direction: lan.BothWays},
-		partition(first, Party{Kind: Proxy, Number: 1 + first.Number%t.Proxies}),
+		partition(first, peer),
 		partition(one(Proxy, t.Proxies), Party{Kind: Cluster}),
 		partition(one(Proxy, t.Proxies), Party{Kind: Clients}),
 		{Action: Flood, Party: Party{Kind: Noisy}},

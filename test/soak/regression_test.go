@@ -16,11 +16,16 @@ func TestSoakRegressions(t *testing.T) {
 			return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Kind: other}, Direction: lan.BothWays}
 		}
 	}
-	killEnvoy := func(n int) Fault { return Fault{Action: Kill, Party: Party{Envoy, n}} }
 	split := func(n int) Fault {
 		return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Proxy, 3 - n}, Direction: lan.BothWays}
 	}
 
+	onProxy := func(action Action, kind Kind) func(int) Fault {
+		return func(n int) Fault { return Fault{Action: action, Party: Party{kind, n}} }
+	}
+	controlPlane := func(n int) Fault {
+		return []Fault{{Action: Kill, Party: Party{Kind: Hub}}, {Action: Freeze, Party: Party{Kind: Manager}}}[n-1]
+	}
 	cutOffConnector := func(n int) Fault {
 		return Fault{Action: Partition, Party: Party{Connector, n}, Other: Party{Kind: Cluster}, Direction: lan.BothWays}
 	}
@@ -30,10 +35,10 @@ func TestSoakRegressions(t *testing.T) {
 		faults   []func(proxy int) Fault
 	}{
 		"announced": {Topology{Entry: ARP, Targets: Tunnel, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), split, cutOffConnector}},
-		"external":  {Topology{Entry: External, Targets: Pods, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), killEnvoy}},
+		"external":  {Topology{Entry: External, Targets: Pods, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), onProxy(Kill, Envoy)}},
+		"frozen":    {Topology{Entry: ARP, Targets: Pods, Proxies: 2}, []func(int) Fault{onProxy(Freeze, Proxy), onProxy(Freeze, Envoy), onProxy(Drain, Proxy), partition(Clients), controlPlane}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			w := startWorld(t, c.topology)
 			for _, fault := range c.faults {
 				for n := 1; n <= c.topology.Proxies; n++ {
@@ -42,6 +47,8 @@ func TestSoakRegressions(t *testing.T) {
 					}
 				}
 			}
+			w.finish()
+			w.checkRestart(1)
 		})
 	}
 }

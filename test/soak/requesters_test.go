@@ -4,9 +4,11 @@ package soak
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -18,132 +20,205 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
-	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// requestInterval is the time between the requests of a requester, and between reads of the hub.
-const requestInterval = 500 * time.Millisecond
-
-type requesterKind string
-
 const (
-	tcpService requesterKind = "Service"
-	udpService requesterKind = "UDP of Service"
-	ingress    requesterKind = "Ingress"
+	// requestRate is the number of requests per second of each requester.
+	requestRate  = 2
+	readInterval = 500 * time.Millisecond
+	// retransmitTime is when a client repeats a SYN or a datagram.
+	retransmitTime = time.Second
 )
 
-// requester is a client of one Service or Ingress.
+// protocol is what the proxies see. Over TCP, the clients send HTTP too.
+type protocol string
+
+const (
+	tcp       protocol = "TCP"
+	udp       protocol = "UDP"
+	plainHTTP protocol = "HTTP"
+	// https uses HTTP/2, and the address that both clusters share.
+	https protocol = "HTTPS"
+)
+
+// access is what a client of a guarded object must get while that is restricted.
+type access string
+
+const (
+	unguarded access = ""
+	allowed   access = "allowed"
+	refused   access = "refused"
+)
+
+// requester is a client of one Service, Ingress or HTTPRoute.
 type requester struct {
 	name, owner string
-	kind        requesterKind
-	// A guarded object is restricted in some rounds, and a temporary one exists only in some.
-	isGuarded, isTemporary bool
-	logsIn, isDirect       bool
+	protocol    protocol
+	access      access
+	// A temporary object exists only in some rounds.
+	isTemporary, isDirect bool
+	// keepsAlive makes the client reuse its connections. holds adds long-lived ones.
+	keepsAlive, holds bool
 
-	// wantRestricted is what the user has last asked for.
-	wantRestricted bool
-	address        netip.Addr
+	client  *http.Client
+	address netip.Addr
 	// reported is since when the hub has reported the user's last change as applied, or zero. everReported stays
 	// set if the hub withdraws that report, because clients can still expect an answer.
 	reported, everReported time.Time
 
-	sent, failed, refused int
-	// streak counts the requests that have succeeded since the last failure.
+	// streak counts the requests that have had the expected result since the last failure.
 	streak int
+	// held is the number of long-lived connections that are open.
+	held int
 }
 
-func (x *requester) String() string { return fmt.Sprintf("%s %s/%s", x.kind, x.owner, x.name) }
+func (x *requester) String() string {
+	text := fmt.Sprintf("%s/%s over %s", x.owner, x.name, x.protocol)
+	if x.keepsAlive {
+		text += " with keep-alive"
+	}
+	if x.access != unguarded {
+		text += fmt.Sprintf(" (%s client)", x.access)
+	}
+	return text
+}
 
-// period is a time span. until is zero while it lasts.
-type period struct{ from, until time.Time }
+func (x *requester) isHTTP() bool { return x.protocol == plainHTTP || x.protocol == https }
 
-func (p *period) overlaps(from, until time.Time) bool {
-	return !until.Before(p.from) && (p.until.IsZero() || !from.After(p.until))
+func (w *world) trafficOf(x *requester) Traffic {
+	return Traffic{
+		OfCluster:  x.owner == tenant,
+		IsHTTP:     x.isHTTP(),
+		IsShared:   x.protocol == https,
+		IsTunneled: x.owner != hubNamespace && w.topology.Targets == Tunnel,
+	}
+}
+
+// tally counts the results of all clients.
+type tally struct {
+	sent, failed, refused int
+	// retransmitted counts the requests without an excuse that took at least retransmitTime.
+	retransmitted int
+	held, lost    int
 }
 
 func (w *world) startRequesters() {
 	ctx, stop := context.WithCancel(context.Background())
+	generator := traffic.NewGenerator()
 	var running sync.WaitGroup
-	w.t.Cleanup(func() {
+	w.stopRequesters = func() {
 		stop()
+		generator.Stop()
 		running.Wait()
+	}
+	w.t.Cleanup(w.stopRequesters)
+
+	running.Go(func() {
+		for backoff.Sleep(ctx, readInterval) {
+			w.readReports(ctx)
+		}
 	})
-	every := func(f func()) {
-		running.Go(func() {
-			for ticks := time.Tick(requestInterval); ctx.Err() == nil; <-ticks {
-				f()
-			}
-		})
-	}
-
-	w.excuse(0) // The start ends like a round.
-	every(func() { w.readReports(ctx) })
 	for _, x := range w.requesters {
-		every(func() { running.Go(func() { w.sendRequest(ctx, x) }) })
-	}
-}
-
-// excuse lets requests fail from now on, for d or, if that is 0, until the next call to endExcuses.
-func (w *world) excuse(d time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	p := &period{from: time.Now()}
-	if d > 0 {
-		p.until = p.from.Add(d)
-	}
-	w.excused = append(w.excused, p)
-}
-
-func (w *world) endExcuses() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, p := range w.excused {
-		if p.until.IsZero() {
-			p.until = time.Now()
+		x.client = w.newClient(x, x.keepsAlive)
+		generator.Add(ctx, traffic.Service{
+			Name:   x.String(),
+			Routes: []traffic.Route{{}},
+			Rate:   requestRate,
+			Send:   func(ctx context.Context) (traffic.Response, error) { return w.sendRequest(ctx, x) },
+		})
+		if x.holds {
+			for range heldPerRequester {
+				running.Go(func() { w.holdConnection(ctx, x) })
+			}
 		}
 	}
 }
 
-// report is what the hub says about a Service or Ingress.
+// dial opens a connection from the host behind the router. An allowed client has its own address.
+func (w *world) dial(ctx context.Context, x *requester, network string) (net.Conn, error) {
+	w.mu.Lock()
+	to := netip.AddrPortFrom(x.address, 80)
+	w.mu.Unlock()
+	if x.protocol == https {
+		to = netip.AddrPortFrom(to.Addr(), 443)
+	}
+
+	dialer := net.Dialer{Timeout: traffic.Timeout}
+	if x.access == allowed {
+		dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(w.allowedClient, 0))
+	}
+	return w.Remote.Dial(ctx, dialer, network, to.String())
+}
+
+func (w *world) newClient(x *requester, keepsAlive bool) *http.Client {
+	return &http.Client{Transport: &http.Transport{
+		DialContext:         func(ctx context.Context, network, _ string) (net.Conn, error) { return w.dial(ctx, x, network) },
+		TLSClientConfig:     &tls.Config{RootCAs: w.trusted},
+		TLSHandshakeTimeout: traffic.Timeout,
+		ForceAttemptHTTP2:   true,
+		DisableKeepAlives:   !keepsAlive,
+	}}
+}
+
+func (x *requester) url() string {
+	if x.protocol == https {
+		return fmt.Sprintf("https://%s/%s", hostnameOf(x.name, x.owner), x.name)
+	}
+	return fmt.Sprintf("http://%s/%s", netip.AddrPortFrom(x.address, 80), x.name)
+}
+
+// report is what the hub says about a Service, Ingress or HTTPRoute.
 type report struct {
-	addresses               []string
-	isRestricted, isApplied bool
+	addresses []string
+	// isCurrent is true if the hub's object has the user's last change.
+	isCurrent, isApplied bool
 }
 
 // isApplied reports whether the conditions promise that a generation is in force everywhere.
 func isApplied(list []metav1.Condition, generation int64) bool {
-	degraded := conditions.Current(list, clusterv1.ConditionDegraded, generation)
-	hasWarning := degraded != nil && degraded.Status == metav1.ConditionTrue &&
-		(degraded.Reason == v1alpha1.ReasonLeaseExpired || clusterv1.IsTrafficFailure(degraded.Reason))
-	return conditions.IsTrue(list, clusterv1.ConditionProgrammed, generation) && !hasWarning
+	return conditions.IsTrue(list, clusterv1.ConditionProgrammed, generation) && !proxystate.WarnsNotInForce(list)
 }
 
 func (x *requester) isFor(o client.Object) bool {
 	name := o.GetName()
-	if x.owner == tenant {
+	if x.owner != hubNamespace {
 		name = v1alpha1.OriginOf(o).Key().Name
 	}
 	return o.GetNamespace() == x.owner && name == x.name && o.GetDeletionTimestamp() == nil
 }
 
-func (x *requester) findReport(loadBalancers []clusterv1.LoadBalancer, routes []v1alpha1.Route) (r report) {
+func (w *world) findReportLocked(x *requester, loadBalancers []clusterv1.LoadBalancer, routes []v1alpha1.Route) (r report) {
 	for _, route := range routes {
-		if x.kind == ingress && x.isFor(&route) {
-			spec, _ := json.Marshal(route.Spec)
-			r.addresses, r.isRestricted = route.Status.Addresses, strings.Contains(string(spec), `"basicAuth"`)
-			r.isApplied = isApplied(route.Status.Conditions, route.Generation)
+		if !x.isHTTP() || !x.isFor(&route) {
+			continue
+		}
+		spec, _ := json.Marshal(route.Spec)
+		r.addresses = route.Status.Addresses
+		r.isApplied = isApplied(route.Status.Conditions, route.Generation)
+		r.isCurrent = strings.Contains(string(spec), `"basicAuth"`) == w.isRestricted
+		if x.name == "rotated" {
+			r.isCurrent = strings.Contains(string(spec), fmt.Sprintf(`"credentialsVersion":%q`, w.passwordVersion))
 		}
 	}
+
 	for _, l := range loadBalancers {
-		if x.kind != ingress && x.isFor(&l) {
-			for _, a := range l.Status.Addresses {
-				r.addresses = append(r.addresses, a.Value)
-			}
-			r.isRestricted, r.isApplied = len(l.Spec.SourceRanges) > 0, isApplied(l.Status.Conditions, l.Generation)
+		if x.isHTTP() || !x.isFor(&l) {
+			continue
 		}
+		for _, a := range l.Status.Addresses {
+			r.addresses = append(r.addresses, a.Value)
+		}
+		r.isApplied = isApplied(l.Status.Conditions, l.Generation)
+		r.isCurrent = (len(l.Spec.SourceRanges) > 0) == w.isRestricted
+	}
+
+	if x.access == unguarded {
+		r.isCurrent = !x.isTemporary || x.owner == w.scarceOwner
 	}
 	return r
 }
@@ -161,109 +236,191 @@ func (w *world) readReports(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range w.requesters {
-		r := x.findReport(loadBalancers.Items, routes.Items)
+		r := w.findReportLocked(x, loadBalancers.Items, routes.Items)
 		i := slices.IndexFunc(r.addresses, func(a string) bool { return strings.Contains(a, ":") == w.topology.IPv6 })
-		isWanted := !x.isGuarded || r.isRestricted == x.wantRestricted
-		if x.isTemporary {
-			isWanted = x.owner == w.scarceOwner
-		}
-
 		switch {
-		case i < 0 || !r.isApplied || !isWanted:
+		case i < 0 || !r.isApplied || !r.isCurrent:
 			x.reported = time.Time{}
 		case x.reported.IsZero():
-			x.address, x.reported = netip.MustParseAddr(r.addresses[i]), time.Now()
+			x.address = netip.MustParseAddr(r.addresses[i])
+			x.reported = time.Now()
 			if x.everReported.IsZero() {
 				x.everReported = x.reported
-				w.noteLocked("%s at %s is reported as applied (restricted: %t)", x, x.address, r.isRestricted)
+				w.noteLocked("%s at %s is reported as applied", x, x.address)
 			}
 		}
 	}
 }
 
-func (w *world) sendRequest(ctx context.Context, x *requester) {
+var (
+	errNoAddress    = errors.New("the object has no address")
+	errUnauthorized = errors.New("401 Unauthorized")
+)
+
+// isRefusal reports whether an error is how a restriction answers. Source ranges drop packets.
+func (x *requester) isRefusal(err error) bool {
+	if x.isHTTP() {
+		return errors.Is(err, errUnauthorized)
+	}
+	return traffic.KindOf(err) == traffic.FailureTimeout || traffic.KindOf(err) == traffic.FailureRefused
+}
+
+// sendRequest sends one request, and checks its result against the rules.
+func (w *world) sendRequest(ctx context.Context, x *requester) (traffic.Response, error) {
 	w.mu.Lock()
-	before := *x
+	before, isRestricted := *x, w.isRestricted
 	w.mu.Unlock()
 	if !before.address.IsValid() || before.isTemporary && before.reported.IsZero() {
-		return
+		return traffic.Response{}, errNoAddress
 	}
 
 	began := time.Now()
-	response, err := w.request(ctx, &before)
-	if ctx.Err() != nil {
-		return
-	}
+	response, err := w.request(ctx, x, before.url(), isRestricted)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	x.sent++
+	w.tally.sent++
 	isStillReported := !before.reported.IsZero() && x.reported == before.reported
 	isUnchanged := !before.everReported.IsZero() && x.everReported == before.everReported
+	mustBeRefused := isRestricted && x.access == refused
 	switch {
-	case err == nil && (response.Cluster == tenant) != (x.owner == tenant):
+	case err == nil && w.isWrongTenant(x, response):
 		if !x.isTemporary || isStillReported {
-			w.violateLocked(RightTenant, x.String(), fmt.Sprintf("%s answered at %s", response.Pod, before.address))
+			w.violateLocked(RightTenant, x.String(), fmt.Sprintf("%s of %s answered at %s", response.Pod, response.Cluster, before.address))
 		}
-	case x.wantRestricted && isStillReported && err == nil:
-		if Holds(InForce, w.topology, w.faults) {
+	case err == nil && mustBeRefused:
+		if isStillReported {
 			w.violateLocked(InForce, x.String(), "a request passed its restriction")
 		}
-	case x.wantRestricted && isStillReported:
-		x.refused++
 	case err == nil:
-		if x.streak++; x.streak == 1 && x.failed > 0 {
-			w.noteLocked("%s answers again", x)
+		w.recordSuccessLocked(x, began)
+	case mustBeRefused && x.isRefusal(err):
+		if isStillReported {
+			w.tally.refused++
 		}
-	case isUnchanged && !x.wantRestricted:
+	case errors.Is(err, errUnauthorized) && !isStillReported: // The hub warns that a proxy may have the old password.
+	case isUnchanged:
 		w.recordFailureLocked(x, began, err)
+	}
+	return response, err
+}
+
+func (w *world) isWrongTenant(x *requester, response traffic.Response) bool {
+	if x.owner == hubNamespace {
+		return response.Cluster == tenant || response.Cluster == neighbor
+	}
+	return response.Cluster != x.owner
+}
+
+func (w *world) recordSuccessLocked(x *requester, began time.Time) {
+	x.streak++
+	if x.streak == 1 && w.tally.failed > 0 {
+		w.noteLocked("%s answers", x)
+	}
+
+	t := w.trafficOf(x)
+	if time.Since(began) >= retransmitTime && x.access == unguarded && !w.mayFailLocked(t, began) && !MayDelay(w.faults, t) {
+		w.tally.retransmitted++
+		w.noteLocked("%s has taken %s", x, time.Since(began).Round(time.Millisecond))
 	}
 }
 
 func (w *world) recordFailureLocked(x *requester, began time.Time, err error) {
+	details := fmt.Sprintf("a request of %s failed: %v", began.Format("15:04:05.0"), err)
 	if x.streak > 0 {
-		w.noteLocked("%s fails, for a request of %s: %v", x, began.Format("15:04:05.0"), err)
+		w.noteLocked("%s: %s", x, details)
 	}
-	x.failed++
+	w.tally.failed++
 	x.streak = 0
 
-	isExcused := slices.ContainsFunc(w.excused, func(p *period) bool { return p.overlaps(began, time.Now()) })
-	if !isExcused && !x.isTemporary {
-		w.violateLocked(Available, x.String(), fmt.Sprintf("a request of %s failed: %v", began.Format("15:04:05.0"), err))
+	t := w.trafficOf(x)
+	isDelayed := MayDelay(w.faults, t) && traffic.KindOf(err) == traffic.FailureTimeout
+	if !w.mayFailLocked(t, began) && !isDelayed && !x.isTemporary {
+		w.violateLocked(Available, x.String(), details)
 	}
 }
 
-// request opens a new connection or flow from the client behind the router.
-func (w *world) request(ctx context.Context, x *requester) (traffic.Response, error) {
+// mayFailLocked reports whether the round's faults excuse a request that ends now. A repair adds an excuse only
+// if the failover did not have to work.
+func (w *world) mayFailLocked(t Traffic, began time.Time) bool {
+	if w.isStarting {
+		return true
+	}
+	if !MayFail(w.faults, t) {
+		return false
+	}
+	if Holds(Available, w.topology, w.faults, t) {
+		return began.Before(w.injected.Add(w.failoverTime()))
+	}
+	return w.repaired.IsZero() || began.Before(w.repaired.Add(w.failoverTime()))
+}
+
+func (w *world) failoverTime() (longest time.Duration) {
+	for _, f := range w.faults {
+		longest = max(longest, FailoverTime(w.topology, f))
+	}
+	if len(w.faults) > 1 { // The repairs happen at once, and processes may start without the hub.
+		return max(longest, 15*time.Second)
+	}
+	return longest
+}
+
+func (w *world) request(ctx context.Context, x *requester, url string, isRestricted bool) (traffic.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, traffic.Timeout)
 	defer cancel()
-	route := lan.From(w.Remote, traffic.Route{Address: netip.AddrPortFrom(x.address, 80)})
-	if x.kind == udpService {
-		return requestUDP(ctx, route)
+	if x.protocol == udp {
+		return requestUDP(ctx, w.routeOf(x))
 	}
 
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/%s", route.Address, x.name), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return traffic.Response{}, err
 	}
-	if x.logsIn {
+	switch {
+	case x.name == "rotated" && x.access == allowed && isRestricted:
+		request.SetBasicAuth(user, newPassword)
+	case x.name == "rotated", x.access == allowed:
 		request.SetBasicAuth(user, password)
 	}
-	answer, err := lan.HTTPClient(w.Remote).Do(request)
-	if err != nil {
-		return traffic.Response{}, errors.Unwrap(err)
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return traffic.Response{}, errors.New(answer.Status)
-	}
 
-	var response traffic.Response
-	err = json.NewDecoder(answer.Body).Decode(&response)
+	response, err := readResponse(x.client.Do(request))
+	if err != nil && !errors.Is(err, errUnauthorized) {
+		x.client.CloseIdleConnections() // The failover times apply to new connections.
+	}
 	return response, err
 }
 
-// requestUDP repeats its datagram once after a second, as TCP does with a SYN.
+func readResponse(answer *http.Response, err error) (response traffic.Response, _ error) {
+	if err != nil {
+		return response, errors.Unwrap(err)
+	}
+	defer answer.Body.Close()
+
+	// The connection is reused only if the body has been read.
+	body, err := io.ReadAll(answer.Body)
+	switch {
+	case err != nil:
+		return response, err
+	case answer.StatusCode == http.StatusUnauthorized:
+		return response, errUnauthorized
+	case answer.StatusCode != http.StatusOK:
+		return response, fmt.Errorf("%s: %.200s", answer.Status, body)
+	}
+	err = json.Unmarshal(body, &response)
+	return response, err
+}
+
+func (w *world) routeOf(x *requester) traffic.Route {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return traffic.Route{
+		Name:    x.address.String(),
+		Address: netip.AddrPortFrom(x.address, 80),
+		Dial:    func(ctx context.Context, network, _ string) (net.Conn, error) { return w.dial(ctx, x, network) },
+	}
+}
+
+// requestUDP repeats its datagram once, as TCP does with a SYN.
 func requestUDP(ctx context.Context, route traffic.Route) (response traffic.Response, err error) {
 	flow, err := route.OpenFlow(ctx)
 	if err != nil {
@@ -272,10 +429,10 @@ func requestUDP(ctx context.Context, route traffic.Route) (response traffic.Resp
 	defer flow.Close()
 
 	for range 2 {
-		attempt, cancel := context.WithTimeout(ctx, traffic.Timeout/2)
+		attempt, cancel := context.WithTimeout(ctx, retransmitTime)
 		response, err = flow.Request(attempt, "hello")
 		cancel()
-		if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() {
+		if traffic.KindOf(err) != traffic.FailureTimeout {
 			break
 		}
 	}

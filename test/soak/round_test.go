@@ -5,7 +5,6 @@ package soak
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,6 +29,8 @@ import (
 const (
 	// observeTime is how long the requesters check a state before the test moves on.
 	observeTime = 4 * time.Second
+	// drainTime lets a drain finish, and close what it closes.
+	drainTime = 15 * time.Second
 	// applyTime is how long a round waits for a change that a fault may block.
 	applyTime = verdict.LeaseDuration + 5*time.Second
 	// recoveryTime is how long status and pending changes may take after a repair.
@@ -39,39 +41,30 @@ const (
 // play runs a round, and reports whether everything has recovered.
 func (w *world) play(r Round) bool {
 	w.t.Logf("%s %v", time.Now().Format(time.TimeOnly), r)
+	moves := w.countMoves()
 	w.mu.Lock()
 	w.faults = r.Faults
+	w.injected = time.Now()
+	w.repaired = time.Time{}
 	w.mu.Unlock()
-	var failover time.Duration
-	for _, f := range r.Faults {
-		failover = max(failover, FailoverTime(w.topology, f))
-	}
-	moves := w.countMoves()
 
-	if !Holds(Available, w.topology, r.Faults) {
-		w.excuse(0)
-		failover = max(failover, 15*time.Second) // The repairs happen at once, and processes may start without the hub.
-	} else if failover > 0 {
-		w.excuse(failover)
-	}
 	repairs := w.injectAll(r)
 	injected := time.Now()
 	w.change(r.Changes)
-	w.hold(r, injected, failover)
+	w.hold(r, injected)
 
-	if failover > 0 {
-		w.excuse(failover)
-	}
-	w.endExcuses()
 	w.note("repair")
 	err := w.restartProcesses()
 	for _, repair := range repairs {
 		err = errors.Join(err, repair())
 	}
 	w.must(err)
+	w.mu.Lock()
+	w.repaired = time.Now()
+	w.mu.Unlock()
 
 	recovered := w.awaitRecovery()
-	if r.Faults[0].isOfControlPlane() && Holds(Stable, w.topology, r.Faults) && w.countMoves() != moves {
+	if r.Faults[0].isOfControlPlane() && Holds(Stable, w.topology, r.Faults, Traffic{}) && w.countMoves() != moves {
 		w.violate(Stable, "the pool", "the announcing proxies have changed")
 	}
 	return recovered
@@ -109,7 +102,7 @@ func (w *world) change(changes Changes) {
 
 	if changes == Churn {
 		w.mu.Lock()
-		w.scarceOwner = map[string]string{"": tenant, tenant: neighbor, neighbor: tenant}[w.scarceOwner]
+		w.scarceOwner = map[string]string{"": tenant, tenant: hubNamespace, hubNamespace: tenant}[w.scarceOwner]
 		w.mu.Unlock()
 		if w.scarceOwner == tenant {
 			w.scarceCycles++
@@ -121,22 +114,32 @@ func (w *world) change(changes Changes) {
 func (w *world) setRestricted(restricted bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.isRestricted == restricted {
+		return
+	}
+
+	w.isRestricted = restricted
+	w.passwordVersion = ""
 	for _, x := range w.requesters {
-		if x.isGuarded && x.wantRestricted != restricted {
-			x.wantRestricted, x.reported, x.everReported = restricted, time.Time{}, time.Time{}
+		if x.access != unguarded {
+			x.reported, x.everReported = time.Time{}, time.Time{}
 			x.streak = 0
 		}
 	}
 }
 
 func (w *world) applyRestrictions() error {
-	w.mu.Lock()
-	restricted := slices.ContainsFunc(w.requesters, func(x *requester) bool { return x.wantRestricted })
-	w.mu.Unlock()
-
 	ctx, cancel := context.WithTimeout(w.t.Context(), apiTimeout)
 	defer cancel()
-	return w.site.Apply(ctx, w.guardedObjects(restricted))
+	version, err := w.applyGuarded(ctx, w.isRestricted)
+	if err != nil {
+		return err
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.passwordVersion = version
+	return nil
 }
 
 // applyChurn gives the scarce address to its next owner, and sets the readiness of a Pod.
@@ -150,7 +153,7 @@ func (w *world) applyChurn(podReady corev1.ConditionStatus) error {
 	} else {
 		errs = append(errs, client.IgnoreNotFound(w.site.API.Delete(ctx, &corev1.Service{ObjectMeta: scarce})))
 	}
-	if w.scarceOwner == neighbor {
+	if w.scarceOwner == hubNamespace {
 		errs = append(errs, w.Apply(ctx, lan.LoadBalancer("scarce", "className: scarce, "+w.family())))
 	} else {
 		errs = append(errs, client.IgnoreNotFound(w.API.Delete(ctx, &clusterv1.LoadBalancer{ObjectMeta: scarce})))
@@ -161,19 +164,22 @@ func (w *world) applyChurn(podReady corev1.ConditionStatus) error {
 func (w *world) restrictionsAreReported() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !slices.ContainsFunc(w.requesters, func(x *requester) bool { return x.isGuarded && x.everReported.IsZero() })
+	return !slices.ContainsFunc(w.requesters, func(x *requester) bool { return x.access != unguarded && x.everReported.IsZero() })
 }
 
 // hold keeps the faults until each rule has had a chance to fail.
-func (w *world) hold(r Round, injected time.Time, failover time.Duration) {
+func (w *world) hold(r Round, injected time.Time) {
 	f := r.Faults[0]
-	names := namesOf(f)
-	awaitsName := len(names) > 0 && Holds(Named, w.topology, r.Faults)
+	names := w.namesOf(f)
+	awaitsName := len(names) > 0 && Holds(Named, w.topology, r.Faults, Traffic{})
 	// Only an unreachable proxy stops blocking a change after some time.
 	awaitsChange := slices.ContainsFunc(r.Faults, func(f Fault) bool { return f.stops(Proxy) || f.Action == PowerOff || f.separates(Proxy, Hub) })
-	end := injected.Add(failover + observeTime)
-	if f.stops(Hub) {
+	end := injected.Add(w.failoverTime() + observeTime)
+	switch {
+	case f.stops(Hub):
 		end = injected.Add(applyTime) // All Leases expire.
+	case f.Action == Drain || f.Action == Lose:
+		end = later(end, injected.Add(drainTime))
 	}
 
 	for time.Now().Before(end) || awaitsName || awaitsChange {
@@ -186,17 +192,19 @@ func (w *world) hold(r Round, injected time.Time, failover time.Duration) {
 			continue
 		}
 
-		problems, _ := w.status()
-		isNamed := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(problems, name) })
+		asked := time.Now()
+		status := w.status()
 		switch {
-		case isNamed:
-			w.note("status: %.300s", problems)
+		case mentions(status, names):
+			w.note("status: %.300s", status)
+			if accusation := status.falseAccusation(names); accusation != "" {
+				w.violate(Named, f.Party.String(), "status also blames "+accusation)
+			}
 			if f.Party.Kind == Noisy { // The fault has only now reached a limit.
 				end = later(end, time.Now().Add(2*observeTime))
 			}
-		case f.Action == FillDisk && w.restrictionsAreReported(): // The proxy has needed no further space.
-		case time.Since(injected) > ReportTime:
-			w.violate(Named, f.Party.String(), "status says: "+problems)
+		case asked.Sub(injected) > ReportTime(f):
+			w.violate(Named, f.Party.String(), "status says: "+status.String())
 		default:
 			continue
 		}
@@ -209,46 +217,6 @@ func later(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// namesOf returns the words by which status can name a fault. Planned events need no report.
-func namesOf(f Fault) (names []string) {
-	switch f.Action {
-	case Drain, Upgrade:
-		return nil
-	case Flood:
-		return []string{noisyService}
-	case Stall:
-		return []string{noisyIngress}
-	}
-	for _, p := range []Party{f.Party, f.Other} {
-		switch {
-		case p.Number > 0 && p.Kind == Connector:
-			names = append(names, fmt.Sprint("fairlead-connector-", p.Number-1))
-		case p.Number > 0:
-			names = append(names, fmt.Sprint("edge-", p.Number))
-		case p.Kind == Manager:
-			names = append(names, "manager")
-		case f.stops(Hub):
-			names = append(names, hubIsDown)
-		}
-	}
-	return names
-}
-
-const hubIsDown = "the hub does not answer"
-
-// status returns the problems that `fairlead status` shows, and whether it calls the fleet healthy.
-func (w *world) status() (problems string, healthy bool) {
-	var overview struct {
-		Healthy  bool
-		Problems []struct{ Object, Reason, Message string }
-	}
-	out, _ := w.fairlead(2*apiTimeout, "status", "-o", "json") // It fails if there is a problem.
-	if json.Unmarshal(out, &overview) != nil {
-		return hubIsDown, false
-	}
-	return fmt.Sprint(overview.Problems), overview.Healthy
 }
 
 // awaitRecovery waits for the round's changes, lifts the restrictions, and waits until all clients succeed and
@@ -285,7 +253,7 @@ func (w *world) awaitRecovery() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.faults = nil
-	w.excused = nil // The next round must not inherit an excuse.
+	w.isStarting = false
 	return true
 }
 
@@ -293,16 +261,18 @@ func (w *world) checkRecovered() error {
 	const successes = 4
 	w.mu.Lock()
 	waiting := slices.DeleteFunc(slices.Clone(w.requesters), func(x *requester) bool {
-		return x.isTemporary && x.owner != w.scarceOwner || !x.reported.IsZero() && x.streak >= successes
+		works := !x.reported.IsZero() && x.streak >= successes && (!x.holds || x.held == heldPerRequester)
+		return works || x.isTemporary && x.owner != w.scarceOwner
 	})
+	// A connection that the faults have broken may take this long to fail.
+	mayStillFail := time.Since(w.repaired) < 2*traffic.Timeout
 	w.mu.Unlock()
 
-	if len(waiting) > 0 {
-		problems, _ := w.status()
-		return fmt.Errorf("%v do not work, or are not reported as applied; status says %s", waiting, problems)
+	if len(waiting) > 0 || mayStillFail {
+		return fmt.Errorf("%v do not work, or are not reported as applied; status says %s", waiting, w.status())
 	}
-	if problems, healthy := w.status(); !healthy || strings.Contains(problems, "edge-") || strings.Contains(problems, "connector") {
-		return errors.New("status says " + problems)
+	if status := w.status(); !status.Healthy || mentions(status, []string{"edge-", "connector"}) {
+		return errors.New("status says " + status.String())
 	}
 	return w.checkDirect()
 }
@@ -434,6 +404,22 @@ func soak(t *testing.T, seed uint64, duration time.Duration) {
 			break
 		}
 	}
+	w.finish()
+	if duration >= time.Minute { // The check takes about that long itself.
+		w.checkRestart(seed)
+	}
+}
+
+// finish checks the rules that concern the whole run.
+func (w *world) finish() {
 	w.checkLeaks()
 	w.checkLogs()
+
+	// A client hides a lost SYN or datagram by repeating it. On a busy machine, a few requests are just slow.
+	const slowRequests, slowPerThousand = 5, 2
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.tally.retransmitted > max(slowRequests, w.tally.sent*slowPerThousand/1000) {
+		w.violateLocked(Available, "the fleet", fmt.Sprintf("%d of %d requests needed a retransmission", w.tally.retransmitted, w.tally.sent))
+	}
 }

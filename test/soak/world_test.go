@@ -3,11 +3,10 @@
 package soak
 
 import (
-	"context"
-	"crypto/sha1"
-	"encoding/base64"
+	"crypto/x509"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -23,13 +22,10 @@ import (
 )
 
 const (
-	// tenant is the cluster under test. neighbor is a namespace of the hub, which stands for another tenant.
-	tenant, neighbor = "shop", "default"
-	user, password   = "ann", "secret"
-	// guardedServices is high enough that most proxies have the address of one.
-	guardedServices = 3
 	// apiTimeout limits each request to an API server, which may be frozen.
 	apiTimeout = 3 * time.Second
+	// statusTimeout lets `fairlead status` give up by itself if the hub is frozen.
+	statusTimeout = 40 * time.Second
 )
 
 // world is a running Topology, and what the test knows about it.
@@ -37,9 +33,15 @@ type world struct {
 	*lan.Lab
 	t        *testing.T
 	topology Topology
-	site     *lan.Site
-	noisy    noisyNeighbor
-	began    time.Time
+	// sites holds the clusters of tenant and neighbor. site is the first.
+	sites []*lan.Site
+	site  *lan.Site
+	noisy noisyNeighbor
+	began time.Time
+	// trusted holds the clusters' certificates.
+	trusted        *x509.CertPool
+	allowedClient  netip.Addr
+	stopRequesters func()
 	// partitions counts the partitions so far, to give their rules unique names.
 	partitions int
 	// scarceCycles counts how often the tenant has asked for the scarce address.
@@ -50,10 +52,17 @@ type world struct {
 	// mu guards the fields below, and those of the requesters.
 	mu         sync.Mutex
 	requesters []*requester
-	// excused lists the periods in which requests may fail.
-	excused []*period
-	// faults are those of the current round, from the first one until everything has recovered.
-	faults []Fault
+	tally      tally
+	// isStarting is true until all clients have succeeded for the first time.
+	isStarting bool
+	// faults are those of the current round, from the first one until everything has recovered. repaired is
+	// zero until their repair.
+	faults             []Fault
+	injected, repaired time.Time
+	// isRestricted is what the user has last asked for. passwordVersion is the resource version of the Secret
+	// that has the matching password, or "" until the user has written that.
+	isRestricted    bool
+	passwordVersion string
 	// scarceOwner is the namespace that should have the only address of the class scarce, or "".
 	scarceOwner string
 	timeline    []string
@@ -84,27 +93,40 @@ func startWorld(t *testing.T, topology Topology) *world {
 	options := lan.TunnelOptions()
 	options.Proxies, options.Cloud, options.SmallDisks = topology.Proxies, topology.Entry == External, true
 	options.EnvoyMemory = envoyMemory
-	w := &world{Lab: startLab(t, options), t: t, topology: topology, began: time.Now(), violations: map[string]int{}}
+	w := &world{
+		Lab:        startLab(t, options),
+		t:          t,
+		topology:   topology,
+		began:      time.Now(),
+		trusted:    x509.NewCertPool(),
+		isStarting: true,
+		violations: map[string]int{},
+	}
 	t.Cleanup(w.report)
 
 	ctx := t.Context()
 	if topology.Entry == BGP {
 		w.must(w.StartBIRD(ctx, lan.BGPPassword, true))
 	}
-	w.must(w.Apply(ctx, w.scarceClass()))
+	w.must(w.Apply(ctx, w.scarceClass()+w.sharedClass()))
+	w.allowedClient = w.addClientAddress(allowedIPv4, allowedIPv6)
 
-	// The tenant joins proxies that already serve its neighbor.
+	// The clusters join proxies that already serve another LoadBalancer.
 	w.must(w.Apply(ctx, lan.LoadBalancer("other", "className: "+w.class()+", "+w.family())))
-	var err error
-	w.site, err = w.AddSiteWith(ctx, lan.SiteOptions{
-		Name:       tenant,
-		TargetType: map[Targets]v1alpha1.TargetType{NodePorts: v1alpha1.TargetTypeNodePort, Pods: v1alpha1.TargetTypePod}[topology.Targets],
-		Classes:    []string{w.class(), "scarce"},
-		DualStack:  topology.IPv6,
+	for _, name := range []string{tenant, neighbor} {
+		site, err := w.AddSiteWith(ctx, lan.SiteOptions{
+			Name:       name,
+			TargetType: map[Targets]v1alpha1.TargetType{NodePorts: v1alpha1.TargetTypeNodePort, Pods: v1alpha1.TargetTypePod}[topology.Targets],
+			Classes:    []string{w.class(), "scarce", "shared", "spare"},
+			DualStack:  topology.IPv6,
+			GatewayAPI: name == tenant,
 
-		ConnectionQuota: connectionQuota,
-	})
-	w.must(err)
+			ConnectionQuota: connectionQuota,
+		})
+		w.must(err)
+		w.sites = append(w.sites, site)
+	}
+	w.site = w.sites[0]
 
 	w.createObjects(ctx)
 	w.startRequesters()
@@ -112,8 +134,9 @@ func startWorld(t *testing.T, topology Topology) *world {
 	if !w.awaitRecovery() {
 		t.FailNow()
 	}
-	w.baseline, err = w.takeInventory(ctx)
+	baseline, err := w.takeInventory(ctx)
 	w.must(err)
+	w.baseline = baseline
 	return w
 }
 
@@ -122,95 +145,17 @@ func (w *world) must(err error) {
 	kubetest.Must(w.t, err)
 }
 
-func (w *world) class() string {
-	return map[Entry]string{ARP: "layer2", BGP: "bgp", External: "cloud"}[w.topology.Entry]
-}
+// addClientAddress gives the clients' host further addresses, and returns the one in the topology's IP family.
+func (w *world) addClientAddress(ipv4, ipv6 string) netip.Addr {
+	_, err := lan.Shell(w.Remote, fmt.Sprintf("ip address add %s/32 dev lo; ip address add %s/128 dev lo", ipv4, ipv6))
+	w.must(err)
+	_, err = lan.Shell(w.Router, fmt.Sprintf("ip route add %s via fd03::10", ipv6))
+	w.must(err)
 
-// scarceAddress returns the address that goes from the tenant to its neighbor. Behind an external load balancer,
-// it is internal. Each cycle has a new one, because no tenant can take an address that is reserved for the hub.
-func (w *world) scarceAddress() string {
-	prefixes := map[Entry][2]string{
-		ARP:      {"10.1.15.", "fd01::2:"},
-		BGP:      {"10.9.1.", "fd09:1::"},
-		External: {"198.19.1.", "fd19:1::"},
-	}[w.topology.Entry]
-	prefix := prefixes[0]
 	if w.topology.IPv6 {
-		prefix = prefixes[1]
+		return netip.MustParseAddr(ipv6)
 	}
-	return fmt.Sprint(prefix, 100+w.scarceCycles%100)
-}
-
-func (w *world) scarceClass() string {
-	var pool, proxy string
-	switch w.topology.Entry {
-	case BGP:
-		proxy = "announce: BGP"
-	case External:
-		pool = "externalLoadBalancer: " + lan.CloudSettings
-	}
-	const manifests = `
-{kind: AddressPool, metadata: {name: scarce}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: ["%[1]s-%[1]s"], %[2]s}}
-{kind: LoadBalancerClass, metadata: {name: scarce}, spec: {addressPools: [scarce], proxy: {pool: edge, %[3]s}}}`
-	return fmt.Sprintf(manifests, w.scarceAddress(), pool, proxy)
-}
-
-func (w *world) family() string {
-	if w.topology.IPv6 {
-		return "ipFamilies: [IPv6]"
-	}
-	return "ipFamilies: [IPv4]"
-}
-
-func (w *world) service(name, annotations string, fields ...string) string {
-	return lan.Service(name, lan.HTTPPort, annotations, strings.Join(append(fields, w.family()), ", "))
-}
-
-func (w *world) ingress(name string, needsPassword bool) string {
-	var annotations string
-	if needsPassword {
-		annotations = "nginx.ingress.kubernetes.io/auth-type: basic, nginx.ingress.kubernetes.io/auth-secret: users"
-	}
-	return strings.Replace(lan.Ingress(name, "/"+name, annotations), "spec: {selector", "spec: {"+w.family()+", selector", 1)
-}
-
-// guardedObjects returns the manifests of the objects that are restricted in some rounds.
-func (w *world) guardedObjects(restricted bool) string {
-	manifests := w.ingress("guarded", restricted)
-	for i := range guardedServices {
-		var fields []string
-		if restricted {
-			fields = append(fields, `loadBalancerSourceRanges: [192.0.2.0/24, "2001:db8::/32"]`)
-		}
-		manifests += w.service(fmt.Sprint("guarded-", i), "", fields...)
-	}
-	return manifests
-}
-
-func (w *world) createObjects(ctx context.Context) {
-	hash := sha1.Sum([]byte(password))
-	manifests := fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: users, namespace: default}, stringData: {auth: "%s:{SHA}%s"}}`+"\n",
-		user, base64.StdEncoding.EncodeToString(hash[:]))
-	manifests += w.service("web", "") + w.ingress("open", false) + w.ingress("private", true) + w.guardedObjects(false)
-	w.requesters = []*requester{
-		{name: "web", owner: tenant, kind: tcpService},
-		{name: "web", owner: tenant, kind: udpService},
-		{name: "open", owner: tenant, kind: ingress},
-		{name: "private", owner: tenant, kind: ingress, logsIn: true},
-		{name: "guarded", owner: tenant, kind: ingress, isGuarded: true},
-		{name: "other", owner: neighbor, kind: tcpService},
-		{name: "scarce", owner: tenant, kind: tcpService, isTemporary: true},
-		{name: "scarce", owner: neighbor, kind: tcpService, isTemporary: true},
-	}
-	for i := range guardedServices {
-		w.requesters = append(w.requesters, &requester{name: fmt.Sprint("guarded-", i), owner: tenant, kind: tcpService, isGuarded: true})
-	}
-	if w.topology.Direct {
-		manifests += w.service("local", "", "externalTrafficPolicy: Local")
-		w.requesters = append(w.requesters, &requester{name: "local", owner: tenant, kind: tcpService, isDirect: true})
-	}
-
-	w.must(w.site.Apply(ctx, manifests))
+	return netip.MustParseAddr(ipv4)
 }
 
 // note adds to the timeline.
@@ -244,11 +189,9 @@ func (w *world) violate(rule Rule, subject, details string) {
 func (w *world) report() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var sent, failed, refused int
-	for _, x := range w.requesters {
-		sent, failed, refused = sent+x.sent, failed+x.failed, refused+x.refused
-	}
-	w.t.Logf("%d requests: %d failed, and restrictions that were reported as applied refused %d", sent, failed, refused)
+	w.t.Logf("%d requests: %d failed, %d others were retransmitted, and restrictions that were reported as applied refused %d",
+		w.tally.sent, w.tally.failed, w.tally.retransmitted, w.tally.refused)
+	w.t.Logf("%d long-lived connections: %d were lost", w.tally.held, w.tally.lost)
 
 	for _, key := range slices.Sorted(maps.Keys(w.violations)) {
 		w.t.Errorf("%d times: %s", w.violations[key], key)

@@ -135,6 +135,15 @@ func RouterNeighbor() Neighbor { return Neighbor{Port: "router-lan0"} }
 // Partition returns a Fault for the Switch. It discards frames between a proxy's host and a neighbor, so neither
 // sees an error. Faults with different names can be combined.
 func Partition(name string, p *Proxy, other Neighbor, direction Direction) Fault {
+	return discard(name, p, other, direction, "drop")
+}
+
+// PacketLoss is like Partition, but discards only a percentage of the frames in both directions, at random.
+func PacketLoss(name string, p *Proxy, other Neighbor, percent int) Fault {
+	return discard(name, p, other, BothWays, fmt.Sprintf("numgen random mod 100 < %d drop", percent))
+}
+
+func discard(name string, p *Proxy, other Neighbor, direction Direction, statement string) Fault {
 	outbound := fmt.Sprintf("iifname %s oifname %s", p.Port, other.Port)
 	inbound := fmt.Sprintf("iifname %s oifname %s", other.Port, p.Port)
 	if other.Address != "" {
@@ -144,10 +153,10 @@ func Partition(name string, p *Proxy, other Neighbor, direction Direction) Fault
 
 	var rules string
 	if direction != Inbound {
-		rules += outbound + " drop; "
+		rules += outbound + " " + statement + "; "
 	}
 	if direction != Outbound {
-		rules += inbound + " drop; "
+		rules += inbound + " " + statement + "; "
 	}
 	return Fault{
 		Cause:  fmt.Sprintf("nft 'table bridge %s { chain rules { type filter hook forward priority 0; %s}; }'", name, rules),

@@ -70,9 +70,10 @@ type Lab struct {
 	ManagerLink *fleet.Relay
 
 	options Options
-	sites   int
-	network *netns.Network
-	stops   []func()
+	// sites counts all Sites, and routedSites those without a tunnel.
+	sites, routedSites int
+	network            *netns.Network
+	stops              []func()
 }
 
 // Proxy is a proxy process and its host.

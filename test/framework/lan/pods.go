@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
@@ -36,8 +37,14 @@ const (
 	PrivatePort = 9090
 )
 
-// EndlessSuffix ends the paths that a Site's Pods answer with a body that never ends.
-const EndlessSuffix = "/endless"
+// A Site's Pods treat the paths with these suffixes specially.
+const (
+	// EndlessSuffix gets a body that never ends, as fast as the client reads it.
+	EndlessSuffix = "/endless"
+	// StreamSuffix gets the usual response as a line, again and again, once per StreamInterval.
+	StreamSuffix   = "/stream"
+	StreamInterval = 500 * time.Millisecond
+)
 
 // Pod is a Pod of a Site. Its servers run in this process.
 type Pod struct {
@@ -51,8 +58,9 @@ type Pod struct {
 func (s *Site) startPods(ctx context.Context) error {
 	node := readyNode(siteNodeName, netip.MustParseAddr("192.168.0.2"))
 	if s.Node != nil {
-		node = readyNode(siteNodeName, lanAddress(siteNodeNumber, false), lanAddress(siteNodeNumber, true))
+		node = readyNode(siteNodeName, lanAddress(s.nodeNumber(), false), lanAddress(s.nodeNumber(), true))
 	}
+	podCIDR, podCIDR6 := s.podCIDRs()
 	node.Spec.PodCIDRs = []string{podCIDR}
 	if s.options.DualStack {
 		node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, podCIDR6)
@@ -62,15 +70,16 @@ func (s *Site) startPods(ctx context.Context) error {
 		return err
 	}
 
+	prefix, prefix6 := s.podPrefixes(1)
 	for i := range 2 {
 		p := &Pod{
 			Identity: traffic.Identity{Cluster: s.Name, Namespace: "default", Pod: fmt.Sprint("web-", i), Node: node.Name},
-			Address:  fmt.Sprint("10.244.1.", 2+i),
+			Address:  fmt.Sprint(prefix, 2+i),
 		}
 		s.Pods = append(s.Pods, p)
 		s.PodHost.Address("eth0", p.Address+"/24")
 		if s.options.DualStack {
-			p.Address6 = fmt.Sprint("fd44:1::", 2+i)
+			p.Address6 = fmt.Sprint(prefix6, 2+i)
 			s.PodHost.Address("eth0", p.Address6+"/64")
 		}
 		err := errors.Join(
@@ -198,16 +207,33 @@ func (p *Pod) answerHTTP(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		if strings.HasSuffix(request.URL.Path, EndlessSuffix) {
+		path := request.URL.Path
+		body := p.response(cmp.Or(client, request.Header.Get("X-Forwarded-For")), path)
+		switch {
+		case strings.HasSuffix(path, EndlessSuffix):
 			sendEndlessResponse(conn)
+			return
+		case strings.HasSuffix(path, StreamSuffix):
+			sendStream(conn, body)
+			return
+		case request.Header.Get("Upgrade") != "": // See traffic.Hold.
+			fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n%s\n", body)
+			io.Copy(conn, reader)
 			return
 		}
 
-		body := p.response(cmp.Or(client, request.Header.Get("X-Forwarded-For")), request.URL.Path)
 		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 		if request.Close {
 			return
 		}
+	}
+}
+
+func sendStream(conn net.Conn, line []byte) {
+	_, err := fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+	for err == nil {
+		_, err = fmt.Fprintf(conn, "%s\n", line)
+		time.Sleep(StreamInterval)
 	}
 }
 

@@ -28,10 +28,7 @@ import (
 const (
 	connectorUser = 65532
 
-	podCIDR, podCIDR6 = "10.244.0.0/16", "fd44::/16"
-	siteNodeName      = "node"
-	// siteNodeNumber is the last part of the addresses of a routed Site's Node.
-	siteNodeNumber = 31
+	siteNodeName = "node"
 
 	natRules = `nft 'table ip site {
 	chain postrouting { type nat hook postrouting priority 100; oifname wan0 masquerade fully-random; }
@@ -39,13 +36,14 @@ const (
 }'`
 )
 
-// Site is a tenant cluster with one Node and two Pods. All Sites have the same Pod addresses. Behind NAT, the
-// proxies reach them through a tunnel:
+// Site is a tenant cluster with one Node and two Pods. Behind NAT, all Sites have the same Pod addresses, and
+// the proxies reach them through a tunnel:
 //
 //	Router ── wan0 ── NAT ─┬─ the Pods web-0 and web-1    10.244.1.2 and 10.244.1.3
 //	                       └─ a host for each connector   10.244.2.2 and 10.244.3.2
 //
-// A Lab can also have one routed Site, whose Node is on the proxies' subnet and runs the real kube-proxy.
+// The Node of a routed Site is on the proxies' subnet, and runs the real kube-proxy. The first such Site has the
+// same Pod addresses, the second has 10.245.0.0/16, and so on.
 type Site struct {
 	Name string
 	API  client.Client
@@ -62,7 +60,21 @@ type Site struct {
 
 	lab     *Lab
 	options SiteOptions
+	// number is the number of earlier routed Sites, or 0 behind NAT.
+	number int
 }
+
+// podPrefixes returns the start of the IPv4 and the IPv6 addresses in a subnet of the Pods' network.
+func (s *Site) podPrefixes(subnet int) (ipv4, ipv6 string) {
+	return fmt.Sprintf("10.%d.%d.", 244+s.number, subnet), fmt.Sprintf("fd%d:%d::", 44+s.number, subnet)
+}
+
+func (s *Site) podCIDRs() (ipv4, ipv6 string) {
+	return fmt.Sprintf("10.%d.0.0/16", 244+s.number), fmt.Sprintf("fd%d::/16", 44+s.number)
+}
+
+// nodeNumber returns the last part of the addresses of a routed Site's Node.
+func (s *Site) nodeNumber() int { return 31 + s.number }
 
 // SiteOptions configures a Site.
 type SiteOptions struct {
@@ -72,7 +84,9 @@ type SiteOptions struct {
 	// Classes lists the Tenant's classes, the default one first.
 	Classes []string
 	// DualStack gives the Pods IPv6 addresses too.
-	DualStack  bool
+	DualStack bool
+	// GatewayAPI installs the CRDs of Gateway API before the agent starts.
+	GatewayAPI bool
 	AgentFlags []string
 	// ConnectorMemory scales the connectors' limits, but does not bound their heaps.
 	ConnectorMemory int
@@ -132,32 +146,35 @@ func (s *Site) connectNAT() error {
 }
 
 func (s *Site) connectNode() error {
+	s.number = s.lab.routedSites
+	s.lab.routedSites++
+	podCIDR, podCIDR6 := s.podCIDRs()
+
 	s.Node = s.lab.network.Namespace(s.Name)
-	s.Neighbor = Neighbor{Port: s.lab.plug(s.Node, "lan0", siteNodeNumber)}
+	s.Neighbor = Neighbor{Port: s.lab.plug(s.Node, "lan0", s.nodeNumber())}
 	forward(s.Node)
 	s.Node.Route("0.0.0.0/0", "10.1.0.1")
 	s.Node.Route("::/0", "fd01::1")
 	s.PodHost = s.addHost("pods", 1)
 	for _, p := range s.lab.Proxies {
-		p.Host.Route(podCIDR, lanAddress(siteNodeNumber, false).String())
-		p.Host.Route(podCIDR6, lanAddress(siteNodeNumber, true).String())
+		p.Host.Route(podCIDR, lanAddress(s.nodeNumber(), false).String())
+		p.Host.Route(podCIDR6, lanAddress(s.nodeNumber(), true).String())
 	}
 	return s.lab.network.Err()
 }
 
 func (s *Site) addHost(name string, subnet int) *netns.Namespace {
 	gateway, host := cmp.Or(s.NAT, s.Node), s.lab.network.Namespace(s.Name+"-"+name)
-	prefix := fmt.Sprintf("10.244.%d.", subnet)
+	prefix, prefix6 := s.podPrefixes(subnet)
 	gateway.Link(name, host, "eth0")
 	gateway.Address(name, prefix+"1/24")
 	host.Address("eth0", prefix+"2/24")
 	host.Route("0.0.0.0/0", prefix+"1")
 
 	if s.options.DualStack {
-		prefix := fmt.Sprintf("fd44:%d::", subnet)
-		gateway.Address(name, prefix+"1/64")
-		host.Address("eth0", prefix+"2/64")
-		host.Route("::/0", prefix+"1")
+		gateway.Address(name, prefix6+"1/64")
+		host.Address("eth0", prefix6+"2/64")
+		host.Route("::/0", prefix6+"1")
 	}
 	return host
 }
@@ -166,6 +183,7 @@ func (s *Site) startKubeProxy(ctx context.Context) error {
 	if _, err := s.lab.linkHost(s.Node, s.Plane); err != nil {
 		return err
 	}
+	podCIDR, podCIDR6 := s.podCIDRs()
 	cidrs := []netip.Prefix{netip.MustParsePrefix(podCIDR), netip.MustParsePrefix(podCIDR6)}
 	return s.lab.startKubeProxy(ctx, s.Plane, testkit.KubeProxy{Node: siteNodeName, Host: s.Node, ClusterCIDRs: cidrs})
 }
@@ -201,14 +219,20 @@ func (s *Site) startCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if s.options.GatewayAPI {
+		if err := testkit.InstallGatewayAPI(ctx, config); err != nil {
+			return err
+		}
+	}
 	return errors.Join(rbac.InstallTenant(ctx, config), rbac.InstallIngress(ctx, config), rbac.InstallTunnel(ctx, config))
 }
 
 func (s *Site) startAgent(ctx context.Context) error {
 	reach, flags := "tunnel: true", append([]string{"--tunnel"}, s.options.AgentFlags...)
 	if s.Node != nil {
+		podCIDR, podCIDR6 := s.podCIDRs()
 		reach = fmt.Sprintf(`targetType: %s, targetCIDRs: ["%s/32", "%s/128", %q, %q]`,
-			s.options.TargetType, lanAddress(siteNodeNumber, false), lanAddress(siteNodeNumber, true), podCIDR, podCIDR6)
+			s.options.TargetType, lanAddress(s.nodeNumber(), false), lanAddress(s.nodeNumber(), true), podCIDR, podCIDR6)
 		flags = s.options.AgentFlags
 	}
 	if s.options.ConnectionQuota > 0 {

@@ -130,7 +130,7 @@ func (g *Generator) send(ctx context.Context, st *stream) {
 		i := st.begin(time.Since(g.start), route)
 		inFlight.Go(func() {
 			began := time.Now()
-			a, err := request(context.WithoutCancel(ctx), st.service.dial(st.service.Routes[route]), st.service.Routes[route].Address, "/")
+			a, err := st.service.send(context.WithoutCancel(ctx), st.service.Routes[route])
 			st.end(i, time.Since(began), a.Identity, err)
 		})
 		next = next.Add(interval)

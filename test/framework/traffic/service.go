@@ -25,6 +25,15 @@ type Service struct {
 	Allow func(Identity, time.Time) string
 	// Dial opens connections. If it is nil, they are opened from the host network.
 	Dial Dial
+	// Send, if set, replaces the Generator's HTTP request on a new connection. It must return within Timeout.
+	Send func(context.Context) (Response, error)
+}
+
+func (s *Service) send(ctx context.Context, w Route) (Response, error) {
+	if s.Send != nil {
+		return s.Send(ctx)
+	}
+	return request(ctx, s.dial(w), w.Address, "/")
 }
 
 // Dial opens a connection, as net.Dialer.DialContext does.
