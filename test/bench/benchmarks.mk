@@ -28,8 +28,8 @@ bench-dataplane: kube kube-proxy
 	@hack/deps.sh nft iptables haproxy
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/dataplane $(ARGS)
 
-# Measure failover beside keepalived, and the cost of the relay (needs root); takes an hour.
-bench-failover: build kube envoy
+# Measure failover beside keepalived and MetalLB, and the cost of the relay (needs root); takes 80 minutes.
+bench-failover: build kube envoy metallb-speaker
 	@hack/deps.sh nft ip conntrack bird keepalived
 	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 

@@ -1,4 +1,4 @@
-// Command failover measures how long a failover interrupts new connections, beside keepalived,
+// Command failover measures how long a failover interrupts new connections, beside keepalived and MetalLB,
 // and how many open connections planned events lose. It needs root. Run it with
 // `make bench-failover`.
 package main
@@ -37,7 +37,7 @@ const (
 	addresses     = 1000
 	defaultRounds = 5
 
-	allParts = "gaps,faults,pauses,planned,bgp,direct,hub,tunnel,envoy,warning,blackhole,flood,quiet,cpu"
+	allParts = "gaps,metallb,faults,router,pauses,planned,bgp,direct,hub,lossy-hub,agent,tunnel,envoy,warning,blackhole,flood,quiet,cpu"
 )
 
 type bench struct {
@@ -106,6 +106,10 @@ func (b *bench) run(parts []string) (err error) {
 		}{
 			"gaps":       {b.gaps, three},
 			"keepalived": {func() { b.besideKeepalived() }, three},
+			"metallb":    {b.besideMetalLB, three},
+			"router":     {b.routerLost, three},
+			"lossy-hub":  {b.lossyHub, three},
+			"agent":      {b.agentLost, twoWithEnvoy},
 			"faults":     {b.faults, three},
 			"pauses":     {b.pauses, three},
 			"planned":    {b.planned, three},
@@ -149,15 +153,20 @@ func (b *bench) measure(routes []traffic.Route, held int, event func()) []traffi
 
 // unplug disconnects a host. It returns the longest time without a response on each route.
 func (b *bench) unplug(p *lan.Proxy, routes []traffic.Route) (gaps []time.Duration) {
-	defer b.Switch.Up(p.Port)
 	for _, r := range b.measure(routes, 0, func() {
 		time.Sleep(rand.N(time.Second)) // Vary the position within the heartbeat interval.
 		b.Switch.Down(p.Port)
 	}) {
 		gaps = append(gaps, r.LongestGap)
 	}
+
+	b.Switch.Up(p.Port)
+	b.forgetSetbacks(p)
 	return gaps
 }
+
+// forgetSetbacks restarts a proxy. After repeated faults, it would wait for minutes before it takes its addresses back.
+func (b *bench) forgetSetbacks(p *lan.Proxy) { must(p.Restart(b.ctx)) }
 
 // medianSeconds returns the upper median.
 func medianSeconds(gaps []time.Duration) float64 {

@@ -44,6 +44,7 @@ func (b *bench) hubLost() {
 			appliedEarly++
 		}
 		p.Hub.ResumeTraffic()
+		b.forgetSetbacks(p)
 	}
 
 	b.results.Add("hub lost: longest time until the address moves", "s", slices.Max(moves).Seconds(), hubLostBounds, describeGaps(moves))

@@ -24,10 +24,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// measureBindings measures what ClusterRoleBindings cost the hub's API server. The control adds one for each tenant.
+// measureBindings measures what Leases and ClusterRoleBindings cost the hub. The control adds a binding for each tenant.
 func (b *bench) measureBindings(ctx context.Context) error {
 	h := &tenantSimulator{bench: b}
 	if err := h.addTenantsWithoutAgents(ctx); err != nil {
+		return err
+	}
+	if err := h.measureLeases(ctx); err != nil {
 		return err
 	}
 	if err := h.addBindingsShare(ctx, "installed", bindingsCPUPercentBounds); err != nil {
@@ -67,18 +70,24 @@ func (h *tenantSimulator) addTenantsWithoutAgents(ctx context.Context) error {
 		if _, err := h.connect(ctx, t); err != nil {
 			return err
 		}
-		return t.renewLease(ctx)
+		return t.renewAndIdentify(ctx)
 	})
 }
 
-// renewLease makes the requests of an agent that renews its Lease and checks the identity of the hub.
+// renewAndIdentify makes the requests of an agent that checks the identity of the hub, and renews its Lease.
+func (t *simulatedTenant) renewAndIdentify(ctx context.Context) error {
+	return errors.Join(
+		t.hub.Get(ctx, client.ObjectKey{Namespace: t.name, Name: tenantcopy.Name}, &v1.ConfigMap{}),
+		t.hub.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, &v1.Namespace{}),
+		t.renewLease(ctx),
+	)
+}
+
 func (t *simulatedTenant) renewLease(ctx context.Context) error {
 	lease := coordinationapply.Lease(v1alpha1.AgentLease, t.name).
 		WithAnnotations(map[string]string{v1alpha1.AnnotationClusterUID: t.name}).
 		WithSpec(coordinationapply.LeaseSpec().WithHolderIdentity(t.name).WithRenewTime(metav1.NowMicro()))
 	return errors.Join(
-		t.hub.Get(ctx, client.ObjectKey{Namespace: t.name, Name: tenantcopy.Name}, &v1.ConfigMap{}),
-		t.hub.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, &v1.Namespace{}),
 		t.hub.Apply(ctx, lease, client.FieldOwner("bench"), client.ForceOwnership),
 		t.hub.Get(ctx, client.ObjectKey{Namespace: t.name, Name: v1alpha1.AgentLease}, &coordinationv1.Lease{}),
 	)
@@ -127,7 +136,7 @@ func (h *tenantSimulator) profileRenewals(ctx context.Context, name string) (*pr
 	go func() { downloaded <- download(admin, url, file) }()
 
 	for len(downloaded) == 0 {
-		if err := forEach(h.tenants, concurrency, func(t *simulatedTenant) error { return t.renewLease(ctx) }); err != nil {
+		if err := forEach(h.tenants, concurrency, func(t *simulatedTenant) error { return t.renewAndIdentify(ctx) }); err != nil {
 			return nil, err
 		}
 	}

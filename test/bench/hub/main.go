@@ -13,7 +13,7 @@
 //
 // With -nodes, it compares the default installation on 100 nodes with that on 3.
 //
-// With -bindings, it measures the API server's CPU time for ClusterRoleBindings with 1,000 tenants.
+// With -bindings, it measures the hub's CPU time for Leases and ClusterRoleBindings with 1,000 tenants.
 package main
 
 import (
@@ -92,7 +92,7 @@ func main() {
 	flag.DurationVar(&o.growFor, "grow-for", 0, "with -fleet, stop filling the other pools this long after the start, and measure the size reached (default: no limit)")
 	flag.BoolVar(&o.quick, "quick", false, "with -fleet, make a trial run with a small fleet and few samples, to which most limits do not apply")
 	flag.StringVar(&o.results, "results", "", "file to write all results to, as JSON")
-	flag.BoolVar(&o.bindings, "bindings", false, "only measure what ClusterRoleBindings cost the API server, by default with 1000 tenants")
+	flag.BoolVar(&o.bindings, "bindings", false, "only measure what Leases and ClusterRoleBindings cost the hub, by default with 1000 tenants")
 	nodes := flag.Bool("nodes", false, "only compare the default installation on 100 nodes with that on 3; requires root and nft")
 	isClient := flag.Bool("client", false, "run as the client process that -fleet starts")
 	isResponder := flag.Bool("responder", false, "run as the process that answers for simulated nodes")
