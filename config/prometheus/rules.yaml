@@ -58,7 +58,7 @@ groups:
       summary: A LoadBalancer has blocked the deletion of a Machine for {{ $value | humanizeDuration }}
       description: This also blocks the rollout. Find the LoadBalancer in the Machine's loadbalancer.cluster.x-k8s.io/name annotation, then check its status.targets or run "fairlead explain loadbalancer".
   - alert: FairleadTenantHeartbeatMissing
-    # Agents renew their Lease every minute. A Tenant whose agent never connected has no series.
+    # Agents renew their Lease every 30 seconds. A Tenant whose agent never connected has no series.
     expr: time() - max by (tenant) (fairlead_tenant_agent_heartbeat_timestamp_seconds) > 300
     for: 5m
     annotations:

@@ -140,14 +140,14 @@ const (
 	// ReasonFlowExchangeFailed: the proxy cannot share flows with another proxy, so directly forwarded
 	// connections may break in a failover; allow TCP on the heartbeat port between the hosts.
 	ReasonFlowExchangeFailed = "FlowExchangeFailed"
-	// ReasonNoDefaultRoute: the proxy's host has lost its default route, or lacks one that other hosts of
-	// its pool have; add the route.
+	// ReasonNoDefaultRoute: the proxy's host has lost its default route or its router, or lacks a route that
+	// other hosts of its pool have; add the route, or repair the path to the router.
 	ReasonNoDefaultRoute = "NoDefaultRoute"
 	// ReasonAddressesYielded: other proxies serve some addresses because this one cannot, so these have
 	// less redundancy; repair the route, firewall or setting of the host that the message names.
 	ReasonAddressesYielded = "AddressesYielded"
-	// ReasonYieldedToPeer: another proxy says that this one is fenced or outdated, and this proxy
-	// cannot check that with the hub; restore its access to the hub.
+	// ReasonYieldedToPeer: another proxy says that this one is fenced or outdated while it cannot reach the
+	// hub, or this proxy waits after repeated faults; restore its access to the hub, and check its links.
 	ReasonYieldedToPeer = "YieldedToPeer"
 	// ReasonPeerClaimIgnored: another proxy says that this one is fenced or outdated, but this proxy
 	// follows the hub; check that both get the hub's changes, and fence the other if it is compromised.

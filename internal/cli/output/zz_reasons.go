@@ -220,7 +220,7 @@ func reasonText(reason string) string {
 	case "NoConsent":
 		return "The owner of a member has not allowed the MultiClusterService to use it; ask them to add its name to the annotation fairlead.dev/multi-cluster."
 	case "NoDefaultRoute":
-		return "The proxy's host has lost its default route, or lacks one that other hosts of its pool have; add the route."
+		return "The proxy's host has lost its default route or its router, or lacks a route that other hosts of its pool have; add the route, or repair the path to the router."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoInterface":
@@ -408,7 +408,7 @@ func reasonText(reason string) string {
 	case "WriteFailed":
 		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
 	case "YieldedToPeer":
-		return "Another proxy says that this one is fenced or outdated, and this proxy cannot check that with the hub; restore its access to the hub."
+		return "Another proxy says that this one is fenced or outdated while it cannot reach the hub, or this proxy waits after repeated faults; restore its access to the hub, and check its links."
 	}
 	return ""
 }
