@@ -122,10 +122,11 @@ func (w *world) certificate(owner string) string {
 	return fmt.Sprintf(manifest, chain, key)
 }
 
+// gatewayObjects asks for an address in each IP family.
 const gatewayObjects = `{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {name: fairlead}, ` +
 	`spec: {controllerName: fairlead.dev/gateway}}
 {apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: front, namespace: default}, ` +
-	`spec: {gatewayClassName: fairlead, listeners: [{name: http, protocol: HTTP, port: 80}]}}
+	`spec: {gatewayClassName: fairlead, addresses: [{type: IPAddress}, {type: IPAddress}], listeners: [{name: http, protocol: HTTP, port: 80}]}}
 {apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: routed, namespace: default}, ` +
 	`spec: {parentRefs: [{name: front}], rules: [{backendRefs: [{name: open, port: 80}]}]}}
 `

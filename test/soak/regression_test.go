@@ -3,52 +3,62 @@
 package soak
 
 import (
+	"slices"
 	"testing"
 
 	"fairlead.dev/fairlead/test/framework/lan"
 )
 
-// TestSoakRegressions repeats the rounds in which the soak test has found a fault. It applies each to every
-// proxy, because the result can depend on which one has an address.
+// TestSoakRegressions repeats the rounds in which the soak test has found a fault, and the kinds of faults that
+// no other test applies under traffic.
 func TestSoakRegressions(t *testing.T) {
-	partition := func(other Kind) func(int) Fault {
-		return func(n int) Fault {
-			return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Kind: other}, Direction: lan.BothWays}
+	// The result can depend on which party has an address, so a fault applies to both in turn.
+	onBoth := func(action Action, kind Kind) []Fault {
+		return []Fault{{Action: action, Party: Party{kind, 1}}, {Action: action, Party: Party{kind, 2}}}
+	}
+	cutOff := func(kind, from Kind) []Fault {
+		faults := onBoth(Partition, kind)
+		for i := range faults {
+			faults[i].Other = Party{Kind: from}
+			faults[i].Direction = lan.BothWays
 		}
+		return faults
 	}
-	split := func(n int) Fault {
-		return Fault{Action: Partition, Party: Party{Proxy, n}, Other: Party{Proxy, 3 - n}, Direction: lan.BothWays}
-	}
+	split := []Fault{{Action: Partition, Party: Party{Proxy, 1}, Other: Party{Proxy, 2}, Direction: lan.BothWays}}
+	controlPlane := []Fault{{Action: Kill, Party: Party{Kind: Hub}}, {Action: Freeze, Party: Party{Kind: Manager}}}
+	noise := []Fault{{Action: Flood, Party: Party{Kind: Noisy}}, {Action: Stall, Party: Party{Kind: Noisy}}}
 
-	onProxy := func(action Action, kind Kind) func(int) Fault {
-		return func(n int) Fault { return Fault{Action: action, Party: Party{kind, n}} }
-	}
-	controlPlane := func(n int) Fault {
-		return []Fault{{Action: Kill, Party: Party{Kind: Hub}}, {Action: Freeze, Party: Party{Kind: Manager}}}[n-1]
-	}
-	cutOffConnector := func(n int) Fault {
-		return Fault{Action: Partition, Party: Party{Connector, n}, Other: Party{Kind: Cluster}, Direction: lan.BothWays}
-	}
-
-	for name, c := range map[string]struct {
+	for i, c := range []struct {
+		name     string
 		topology Topology
-		faults   []func(proxy int) Fault
-	}{
-		"announced": {Topology{Entry: ARP, Targets: Tunnel, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), split, cutOffConnector}},
-		"external":  {Topology{Entry: External, Targets: Pods, Proxies: 2}, []func(int) Fault{partition(Hub), partition(Cluster), onProxy(Kill, Envoy)}},
-		"frozen":    {Topology{Entry: ARP, Targets: Pods, Proxies: 2}, []func(int) Fault{onProxy(Freeze, Proxy), onProxy(Freeze, Envoy), onProxy(Drain, Proxy), partition(Clients), controlPlane}},
-	} {
-		t.Run(name, func(t *testing.T) {
+		faults   []Fault
+	}{{
+		name:     "announced",
+		topology: Topology{Entry: ARP, Targets: Tunnel, Proxies: 2},
+		faults:   slices.Concat(cutOff(Proxy, Hub), cutOff(Proxy, Cluster), split, cutOff(Connector, Cluster)),
+	}, {
+		name:     "external",
+		topology: Topology{Entry: External, Targets: Pods, Proxies: 2},
+		faults:   slices.Concat(cutOff(Proxy, Hub), cutOff(Proxy, Cluster), onBoth(Kill, Envoy)),
+	}, {
+		name:     "frozen",
+		topology: Topology{Entry: ARP, Targets: Pods, Proxies: 2},
+		faults:   slices.Concat(onBoth(Drain, Proxy), onBoth(Freeze, Proxy), onBoth(Freeze, Envoy), cutOff(Proxy, Clients), controlPlane),
+	}, {
+		name:     "noisy",
+		topology: Topology{Entry: BGP, Targets: Tunnel, IPv6: true, Proxies: 2},
+		faults:   noise,
+	}} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			w := startWorld(t, c.topology)
-			for _, fault := range c.faults {
-				for n := 1; n <= c.topology.Proxies; n++ {
-					if !w.play(Round{Faults: []Fault{fault(n)}, Changes: Restrictions}) {
-						return
-					}
+			for _, f := range c.faults {
+				if !w.play(Round{Faults: []Fault{f}, Changes: Restrictions}) {
+					return
 				}
 			}
 			w.finish()
-			w.checkRestart(1)
+			w.checkRestart(uint64(i))
 		})
 	}
 }

@@ -275,10 +275,16 @@ func (w *world) sendRequest(ctx context.Context, x *requester) (traffic.Response
 	}
 
 	began := time.Now()
-	response, err := w.request(ctx, x, before.url(), isRestricted)
+	response, err := w.request(ctx, x, before.client, before.url(), isRestricted)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err != nil && !errors.Is(err, errUnauthorized) && x.client == before.client {
+		// The failover times apply to new connections, so the client abandons the ones that it has.
+		time.AfterFunc(traffic.Timeout, x.client.CloseIdleConnections)
+		x.client = w.newClient(x, x.keepsAlive)
+	}
+
 	w.tally.sent++
 	isStillReported := !before.reported.IsZero() && x.reported == before.reported
 	isUnchanged := !before.everReported.IsZero() && x.everReported == before.everReported
@@ -365,7 +371,7 @@ func (w *world) failoverTime() (longest time.Duration) {
 	return longest
 }
 
-func (w *world) request(ctx context.Context, x *requester, url string, isRestricted bool) (traffic.Response, error) {
+func (w *world) request(ctx context.Context, x *requester, c *http.Client, url string, isRestricted bool) (traffic.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, traffic.Timeout)
 	defer cancel()
 	if x.protocol == udp {
@@ -383,11 +389,7 @@ func (w *world) request(ctx context.Context, x *requester, url string, isRestric
 		request.SetBasicAuth(user, password)
 	}
 
-	response, err := readResponse(x.client.Do(request))
-	if err != nil && !errors.Is(err, errUnauthorized) {
-		x.client.CloseIdleConnections() // The failover times apply to new connections.
-	}
-	return response, err
+	return readResponse(c.Do(request))
 }
 
 func readResponse(answer *http.Response, err error) (response traffic.Response, _ error) {
