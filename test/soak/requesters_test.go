@@ -325,7 +325,10 @@ func (w *world) recordSuccessLocked(x *requester, began time.Time) {
 	}
 
 	t := w.trafficOf(x)
-	if time.Since(began) >= retransmitTime && x.access == unguarded && !w.mayFailLocked(t, began) && !MayDelay(w.faults, t) {
+	// The proxies do not divide CPU time, and a new password delays the requests that need it.
+	isNoisy := slices.ContainsFunc(w.faults, func(f Fault) bool { return f.Party.Kind == Noisy })
+	mayBeSlow := isNoisy || x.access != unguarded || w.mayFailLocked(t, began) || MayDelay(w.faults, t)
+	if time.Since(began) >= retransmitTime && !mayBeSlow {
 		w.tally.retransmitted++
 		w.noteLocked("%s has taken %s", x, time.Since(began).Round(time.Millisecond))
 	}
