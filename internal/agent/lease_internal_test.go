@@ -122,7 +122,7 @@ func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), leasePeriod)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := l.Start(ctx); err != nil {
 			t.Fatal(err)

@@ -25,7 +25,8 @@ status:
   unconfirmedNamespaces: [prod-eu]
   frontends: 312
   fitness: Fit
-  impairedAddresses: [{address: 198.19.0.1, faults: 2, margin: 2, ofHost: true, cause: c}]
+  drainingAddresses: [192.0.2.8]
+  impairedAddresses: [{address: 198.19.0.1, faults: 2, unchecked: 1, unusable: true, margin: 2, ofHost: true, cause: c}]
   dhcpLeases: [{clientID: hub-0, address: 192.0.2.7, since: "2026-01-02T03:04:05Z", expired: true, error: e}]
   tunnel:
     endpoint: "edge-1.example.com:7981"
