@@ -46,5 +46,5 @@ soak: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","da
 tunnel: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:11:15Z","seconds":291}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:36:39Z","seconds":335,"lastFailure":"2027-01-04T13:01:19Z"}
+upgrade: {"commit":"ec7cf73bb6288a24c3427effcd19dcdab465d066","result":"passed","date":"2027-01-05T10:05:13Z","seconds":352,"lastFailure":"2027-01-04T13:01:19Z"}
 vsphere: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"failed","date":"2027-01-05T04:50:05Z","seconds":176,"lastFailure":"2027-01-05T04:50:05Z"}
