@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// Without `make soak`, the test runs the first rounds of this seed.
-const defaultSeed, defaultDuration = "3", "30s"
+// Without `make soak`, the test runs the first round of this seed, in which a proxy loses the hub.
+const defaultSeed, defaultDuration = "111", "30s"
 
 func TestSoak(t *testing.T) {
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("FAIRLEAD_SOAK_SEED"), defaultSeed), 10, 64)
