@@ -38,13 +38,13 @@ var (
 var lostAfterChangeBounds = report.AtMost(5, 2).AllowingZero().AtEverySize() // 0 twice
 
 // The median gap while a host's packets are dropped, relative to MetalLB's.
-var packetsDroppedBounds = report.AtMost(0.1, 0.1)
+var packetsDroppedBounds = report.AtMost(0.1, 0.1) // 0.054
 
 var (
 	// The longest gap in seconds after the owner has lost its router.
-	routerLostBounds = report.AtMost(5, 5)
+	routerLostBounds = report.AtMost(5, 4.5) // 3.4
 	// The moves of an address in ten minutes of a lossy path to the hub.
 	lossyHubBounds = report.AtMost(4, 4)
 	// The seconds until status names an agent that has stopped, or has lost its API server.
-	agentLostBounds = report.AtMost(90, 90)
+	agentLostBounds = report.AtMost(90, 90) // 81 and 43
 )
