@@ -196,7 +196,7 @@ func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiti
 //  2. It leaves if another serves it better: at once if its own host is at fault, and otherwise after
 //     targetFaultDelay.
 //  3. If none of those can serve the address, an unreachable proxy that could do so stays.
-//  4. If nobody is left, all ready members get the traffic.
+//  4. If these rules select no proxy, all ready members get the traffic.
 func chooseEndpoints(a netip.Addr, members []*member, current sets.Set[string], now time.Time) sets.Set[string] {
 	ready := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !m.state.IsReady() })
 	candidates := slices.DeleteFunc(slices.Clone(ready), func(m *member) bool { return !current.Has(m.Name) && !m.HasProved(a) })

@@ -93,8 +93,8 @@ func (g *Group) currentSetback(local Local) Status {
 	}
 }
 
-// isCutOff reports whether this host, rather than its peers, has dropped off the subnet. That takes a second
-// witness: the router if it answers probes, or else a second peer.
+// isCutOff reports whether this host, rather than its peers, has dropped off the subnet. One silent peer does
+// not show that. The router must be silent too or, if it has never answered probes, a second peer.
 func (g *Group) isCutOff() bool {
 	lostPeers := 0
 	for _, p := range g.peers {
