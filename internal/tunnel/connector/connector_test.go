@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -8,6 +9,8 @@ import (
 
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/tunnel"
+	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/tunnel/userspace"
 )
 
 func publish(table *targets, address string) {
@@ -153,5 +156,39 @@ func TestTunnelThroughEntryRetriesHostWithBackoff(t *testing.T) {
 		if attempts != want {
 			t.Errorf("a tunnel through %s tried the host %d times in ten minutes, want %d", endpoint, attempts, want)
 		}
+	}
+}
+
+func TestTunnelReturnsToEntryIfHostCannotAnswer(t *testing.T) {
+	host, entry := netip.MustParseAddrPort("192.0.2.11:7981"), netip.MustParseAddrPort("192.0.2.200:7982")
+	start := time.Now()
+	p := &proxy{
+		Proxy:         tunnel.Proxy{HostEndpoint: host.String(), Keys: []tunnel.Key{{}}},
+		request:       ping.Request{Interval: 500 * time.Millisecond},
+		connected:     true,
+		hostHasWorked: true,
+		lookedUp:      start,
+		resolved:      net.UDPAddrFromAddrPort(entry),
+	}
+	c := &Connector{proxies: []*proxy{p}}
+
+	const step = 250 * time.Millisecond
+	var downtime time.Duration
+	for now := start; now.Sub(start) < 2*time.Minute; now = now.Add(step) {
+		// The proxy sends its pings to where the last packet came from, but only those through the entry arrive.
+		endpoint := p.resolved.AddrPort()
+		if endpoint == entry {
+			p.pinged = now
+		} else {
+			downtime += step
+		}
+
+		c.plan(t.Context(), map[tunnel.Key]userspace.PeerState{p.active: {Endpoint: endpoint}}, now)
+		if downtime > 2*time.Second {
+			t.Fatalf("after %v, attempts on the host have interrupted the tunnel for %v", now.Sub(start), downtime)
+		}
+	}
+	if downtime == 0 {
+		t.Error("the tunnel has not tried the host")
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
-	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 
@@ -53,9 +52,11 @@ type proxy struct {
 	// lastWorking is the endpoint from which the last ping came. hostHasWorked is true if HostEndpoint ever was.
 	lastWorking   netip.AddrPort
 	hostHasWorked bool
-	// hostTried is when the tunnel last used or tried HostEndpoint. hostRetries counts the attempts since it used it.
-	hostTried   time.Time
-	hostRetries int
+	// hostTried is when the tunnel last used or tried HostEndpoint, and hostRetryDelay is the time from then until
+	// the next attempt. isTryingHost is true from an attempt until the next ping.
+	hostTried      time.Time
+	hostRetryDelay time.Duration
+	isTryingHost   bool
 	// resolved is the result of the last lookup, and applied is what the peers have.
 	resolved, applied *net.UDPAddr
 }
@@ -89,6 +90,7 @@ func (p *proxy) attempts(entries []netip.AddrPort) []netip.AddrPort {
 // recordEndpoint notes where the proxy's pings come from.
 func (p *proxy) recordEndpoint(source netip.AddrPort) {
 	p.lastWorking = netip.AddrPortFrom(source.Addr().Unmap(), source.Port())
+	p.isTryingHost = false
 	p.hostHasWorked = p.hostHasWorked || p.lastWorking.String() == p.HostEndpoint
 }
 
@@ -99,15 +101,26 @@ func (p *proxy) retryHost(now time.Time) {
 	host, err := netip.ParseAddrPort(p.HostEndpoint)
 	if err != nil || host.Addr().Zone() != "" || p.lastWorking == host || p.hostTried.IsZero() {
 		p.hostTried = now
-		p.hostRetries = 0
+		p.hostRetryDelay = minHostRetryDelay
 		return
 	}
 
-	if now.Sub(p.hostTried) >= backoff.Exponential(minHostRetryDelay, maxHostRetryDelay, p.hostRetries) {
+	if now.Sub(p.hostTried) >= p.hostRetryDelay {
 		p.resolved = net.UDPAddrFromAddrPort(host)
+		p.isTryingHost = true
 		p.hostTried = now
-		p.hostRetries++
+		p.hostRetryDelay = min(2*p.hostRetryDelay, maxHostRetryDelay)
 	}
+}
+
+// abandonHost returns to the entry address after an attempt of retryHost has stopped the pings. That happens if the
+// host receives packets but its own are lost, because WireGuard on the proxy follows the attempt. Each further
+// attempt would interrupt the tunnel again, so the next one gets the longest delay.
+func (p *proxy) abandonHost(now time.Time) {
+	p.resolved = net.UDPAddrFromAddrPort(p.lastWorking)
+	p.lookedUp = now
+	p.isTryingHost = false
+	p.hostRetryDelay = maxHostRetryDelay
 }
 
 func (p *proxy) route() wgtypes.PeerConfig {
@@ -159,6 +172,7 @@ func (c *Connector) setProxies(specs []tunnel.Proxy) (peers []wgtypes.PeerConfig
 		if spec.Endpoint != p.Endpoint {
 			p.lookedUp, p.lookups = time.Time{}, 0
 			p.lastWorking = netip.AddrPort{}
+			p.isTryingHost = false
 		}
 		if spec.HostEndpoint != p.HostEndpoint {
 			p.hostHasWorked = false
@@ -245,6 +259,9 @@ func (c *Connector) plan(ctx context.Context, received map[tunnel.Key]userspace.
 		overdue := p.overdue(now)
 		silent := overdue > repairAfter
 		c.setConnected(p, overdue < disconnectedAfter)
+		if silent && p.isTryingHost {
+			p.abandonHost(now)
+		}
 		if !p.resolving && (p.lookedUp.IsZero() || silent && now.Sub(p.lookedUp) > resolveInterval) {
 			p.resolving, p.lookedUp = true, now
 			go c.resolve(ctx, p, p.Endpoint)
