@@ -12,12 +12,16 @@ import (
 	"syscall"
 	"time"
 
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/envoytest"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 const (
@@ -251,7 +255,10 @@ func (w *world) upgradeProxy(p *lan.Proxy) error {
 		return w.restart(p.Process, p.Host)
 	}
 
-	_, err := w.fairlead(upgradeStepTimeout, "drain", "proxy", p.Name())
+	_, err := w.fairlead(upgradeStepTimeout, "drain", "proxy", p.Name(), "--wait=false")
+	if err == nil {
+		err = w.awaitDeregistration(p)
+	}
 	if err == nil {
 		err = w.restart(p.Process, p.Host)
 	}
@@ -259,6 +266,26 @@ func (w *world) upgradeProxy(p *lan.Proxy) error {
 		_, err := w.fairlead(upgradeStepTimeout, "drain", "proxy", p.Name(), "--undo")
 		return err
 	}))
+}
+
+// awaitDeregistration waits until the external load balancers have stopped using a draining proxy. Its Pod would
+// then wait for the open connections, but those that the clients hold never close, so a shorter wait has the same result.
+func (w *world) awaitDeregistration(p *lan.Proxy) error {
+	ctx, cancel := context.WithTimeout(w.t.Context(), upgradeStepTimeout)
+	defer cancel()
+
+	err := poll.Until(ctx, 200*time.Millisecond, p.Name()+" to leave the external load balancers", func(ctx context.Context) error {
+		proxy := &v1alpha1.Proxy{}
+		if err := w.API.Get(ctx, client.ObjectKey{Name: p.Name()}, proxy); err != nil {
+			return err
+		}
+		if state := proxy.ExternalTraffic(); state != v1alpha1.ExternalNone {
+			return fmt.Errorf("its state is %s", state)
+		}
+		return nil
+	})
+	time.Sleep(traffic.Timeout)
+	return err
 }
 
 // restart waits for the readiness of a process that has a host.
@@ -284,5 +311,10 @@ func (w *world) restart(p *testkit.Process, host *netns.Namespace) error {
 func (w *world) fairlead(timeout time.Duration, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	defer cancel()
-	return exec.CommandContext(ctx, w.Binary, append(args, "--kubeconfig", w.Hub.Kubeconfig())...).Output()
+
+	out, err := exec.CommandContext(ctx, w.Binary, append(args, "--kubeconfig", w.Hub.Kubeconfig())...).Output()
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
+		err = fmt.Errorf("fairlead %s: %w: %s%s", strings.Join(args, " "), err, out, exit.Stderr)
+	}
+	return out, err
 }
