@@ -27,6 +27,10 @@ const (
 	// The source ranges of the guarded Services allow only these clients.
 	allowedIPv4, allowedIPv6 = "10.3.0.77", "fd03:77::1"
 
+	// Each UDP request leaves a flow. With the default timeout, those would take 40% of connectionQuota, and their
+	// client would be the heaviest user when the noisy neighbor reaches it.
+	shortIdleTimeout = "fairlead.dev/idle-timeout: 30s"
+
 	// domain is that of the class shared, on whose address both clusters have Ingresses.
 	domain = "lb.test"
 )
@@ -176,7 +180,7 @@ func (w *world) createObjects(ctx context.Context) {
 	}
 
 	for _, site := range w.sites {
-		w.must(site.Apply(ctx, w.service("web", "")+w.certificate(site.Name)+w.sharedIngress("secure", site.Name, "")))
+		w.must(site.Apply(ctx, w.service("web", shortIdleTimeout)+w.certificate(site.Name)+w.sharedIngress("secure", site.Name, "")))
 		w.requesters = append(w.requesters,
 			&requester{name: "web", owner: site.Name, protocol: tcp, holds: true},
 			&requester{name: "secure", owner: site.Name, protocol: https, holds: true})

@@ -62,7 +62,8 @@ func (w *world) checkRestart(seed uint64) {
 {kind: AddressPool, metadata: {name: spare}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.7.0.1-10.7.0.9]}}
 {kind: LoadBalancerClass, metadata: {name: spare}, spec: {addressPools: [spare], proxy: {pool: edge, announce: None}}}
 `+lan.LoadBalancer("spare", "className: spare, ipFamilyPolicy: PreferDualStack")))
-	const class = "fairlead.dev/class: spare"
+	// The Pods may lack one IP family. Probes would report that later than quietTime, with or without a restart.
+	const class = `fairlead.dev/class: spare, fairlead.dev/probes: "false"`
 	w.must(w.sites[1].Apply(ctx, lan.Ingress("spare", "/", class)+
 		lan.Service("prefers", lan.HTTPPort, class, "ipFamilyPolicy: PreferDualStack")+
 		lan.Service("requires", lan.HTTPPort, class, "ipFamilyPolicy: RequireDualStack")+

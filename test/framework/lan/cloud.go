@@ -13,6 +13,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -113,9 +115,39 @@ func (c *cloud) sync(ctx context.Context) {
 
 	const script = "nft -f - <<END\ntable inet cloud\nflush table inet cloud\n" +
 		"table inet cloud { chain in { type nat hook prerouting priority -100\n%s}; }\nEND"
-	if _, err := Shell(c.Router, fmt.Sprintf(script, &rules)); err == nil {
+	if _, err := Shell(c.Router, fmt.Sprintf(script, &rules)); err != nil {
+		return
+	}
+	if c.Router.Do(c.moveUDPFlows) == nil {
 		c.rules = rules.String()
 	}
+}
+
+// moveUDPFlows forgets the UDP flows through unhealthy Nodes, so that their next datagrams go to healthy ones. The
+// load balancers of AWS, Azure and Google Cloud do the same. TCP connections stay.
+func (c *cloud) moveUDPFlows() error {
+	unhealthy := udpPaths{}
+	for _, s := range c.services {
+		usable := c.usableNodes(&s)
+		for _, p := range c.Proxies {
+			node := lanAddress(p.hostNumber, isIPv6(&s))
+			unhealthy[udpPath{s.Status.LoadBalancer.Ingress[0].IP, node.String()}] = !slices.Contains(usable, p)
+		}
+	}
+
+	_, err4 := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, unhealthy)
+	_, err6 := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET6, unhealthy)
+	return errors.Join(err4, err6)
+}
+
+// udpPath holds the IP addresses of a load balancer and of one of its Nodes.
+type udpPath struct{ loadBalancer, node string }
+
+// udpPaths selects conntrack entries.
+type udpPaths map[udpPath]bool
+
+func (paths udpPaths) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+	return f.Forward.Protocol == unix.IPPROTO_UDP && paths[udpPath{f.Forward.DstIP.String(), f.Reverse.SrcIP.String()}]
 }
 
 func (c *cloud) readServices(ctx context.Context) {
@@ -187,12 +219,18 @@ func (l *Lab) CheckHealth(ctx context.Context, p *Proxy, s *corev1.Service) erro
 	return nil
 }
 
-// writeRules spreads a Service's connections over the healthy Nodes, or over all Nodes if none is healthy.
-func (c *cloud) writeRules(rules *strings.Builder, s *corev1.Service) {
+// usableNodes returns a Service's healthy Nodes, or all Nodes if none is healthy.
+func (c *cloud) usableNodes(s *corev1.Service) []*Proxy {
 	nodes := slices.DeleteFunc(slices.Clone(c.Proxies), func(p *Proxy) bool { return c.failures[healthCheckOf(p, s)] >= cloudFall })
 	if len(nodes) == 0 {
-		nodes = c.Proxies
+		return c.Proxies
 	}
+	return nodes
+}
+
+// writeRules spreads a Service's connections over its usable Nodes.
+func (c *cloud) writeRules(rules *strings.Builder, s *corev1.Service) {
+	nodes := c.usableNodes(s)
 	family := "ip"
 	if isIPv6(s) {
 		family = "ip6"
