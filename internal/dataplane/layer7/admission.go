@@ -158,7 +158,7 @@ func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []con
 		// Idle connections to backends are useful, so there is room for as many as there are busy ones.
 		BackendConnections: load.BackendConnections > 2*limit,
 	}
-	if refusal != (Refusal{}) {
+	if refusal.Connections || refusal.Requests || refusal.BackendConnections {
 		v.refusals[id] = refusal
 	}
 }

@@ -54,7 +54,8 @@ func TestOvershootingTenantDoesNotBlockSmallOne(t *testing.T) {
 	load := Load{Tenants: map[lb.TenantID]TenantLoad{"a": {Requests: 50_000}}}
 	v := a.decide(quotaOf(0), open, load, 1000)
 
-	if v.refusals["b"] != (Refusal{}) || slices.ContainsFunc(small, func(c connection) bool { return v.resets[c] }) {
+	_, isRefused := v.refusals["b"]
+	if isRefused || slices.ContainsFunc(small, func(c connection) bool { return v.resets[c] }) {
 		t.Errorf("the small tenant got the refusal %+v or lost a connection", v.refusals["b"])
 	}
 	if !v.refusals["a"].Connections || !v.refusals["a"].Requests {

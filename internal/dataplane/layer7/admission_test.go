@@ -3,6 +3,7 @@ package layer7
 import (
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -70,7 +71,7 @@ func TestAdmissionRefusesByTenantLoad(t *testing.T) {
 		own := map[lb.TenantID][]connection{"a": connectionsFrom("192.0.2.1", 0, 3)}
 		load := Load{Tenants: map[lb.TenantID]TenantLoad{"a": test.load, "b": test.other}}
 		v := new(admission).decide(quotaOf(test.quota), own, load, 1000)
-		if v.refusals["a"] != test.want || v.usage["a"].Open != test.open {
+		if !reflect.DeepEqual(v.refusals["a"], test.want) || v.usage["a"].Open != test.open {
 			t.Errorf("%s: got %+v and %+v, want %+v and %d open", test.name, v.refusals["a"], v.usage["a"], test.want, test.open)
 		}
 	}

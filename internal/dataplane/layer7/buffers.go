@@ -33,7 +33,7 @@ const (
 	bufferPercent = 60
 	// minBufferPercent is available for buffers even if the configuration and the connections use more than that.
 	minBufferPercent = 8
-	// refusePercent is the total use above which a tenant whose connections are reset gets no new requests or connections.
+	// refusePercent is the total use above which the backends and tenants whose connections are reset get no new requests.
 	refusePercent = 65
 	// hiddenPercent is how much of the Server's socket memory may be missing from the socket table.
 	hiddenPercent = 5
@@ -105,6 +105,8 @@ type transfer struct {
 	// route and client are zero if they are not known.
 	route  string
 	client netip.Prefix
+	// backend is the backend connection that holds the most memory. It is zero if none is known.
+	backend socket
 	// bytes is the memory of the sockets, plus heap, which estimates that of the Server's own buffers.
 	bytes, heap int64
 	// resets holds the sockets that must be reset to free the memory. Several transfers can have the same first one.
@@ -121,6 +123,13 @@ type resetSocket struct {
 	isAttributed bool
 }
 
+// endedTransfer is a transfer that the proxy has reset.
+type endedTransfer struct {
+	at      time.Time
+	tenant  lb.TenantID
+	backend socket
+}
+
 // bufferLimiter decides which transfers hold too much memory. It does no I/O.
 type bufferLimiter struct {
 	// hostLimit is the bytes that all TCP sockets of the host may hold. On a small host, it is the lower limit.
@@ -129,9 +138,9 @@ type bufferLimiter struct {
 	heapPercent int
 	// reportUntil is when the Server can stop reporting its long requests.
 	reportUntil time.Time
-	// reset holds the sockets that the proxy has recently reset, and lastReset their tenants.
-	reset     map[connection]resetSocket
-	lastReset map[lb.TenantID]time.Time
+	// reset holds the sockets that the proxy has recently reset, and ended their transfers.
+	reset map[connection]resetSocket
+	ended []endedTransfer
 	// missingSince holds the sockets of reported requests that are not in the socket table.
 	missingSince map[connection]time.Time
 	// usage is from the last round.
@@ -140,7 +149,7 @@ type bufferLimiter struct {
 }
 
 func newBufferLimiter(hostLimit int64) *bufferLimiter {
-	return &bufferLimiter{hostLimit: hostLimit, reset: map[connection]resetSocket{}, lastReset: map[lb.TenantID]time.Time{}}
+	return &bufferLimiter{hostLimit: hostLimit, reset: map[connection]resetSocket{}}
 }
 
 // bufferVerdict is the result of one round.
@@ -150,11 +159,14 @@ type bufferVerdict struct {
 	ended []*transfer
 	// broken holds the Routes of the requests that are reset because they have lost their other socket.
 	broken []lb.ObjectRef
-	// memoryPercent is the part of its memory limit that the Server uses, with its sockets.
+	// memoryPercent is the part of its memory limit that the Server uses, with its sockets. It omits the one
+	// socket that refuseNewTransfers excuses.
 	memoryPercent int
 	// refused holds the tenants that get no new requests or connections.
 	refused map[lb.TenantID]bool
-	report  bool
+	// refusedEndpoints holds each tenant's Refusal.Endpoints.
+	refusedEndpoints map[lb.TenantID]map[netip.AddrPort]bool
+	report           bool
 }
 
 // decide runs one round of the memory limit, which keeps slow downloads and uploads from exhausting the Server's
@@ -162,7 +174,7 @@ type bufferVerdict struct {
 // tenants that get no new requests, and whether the Server must keep reporting.
 func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, requests []LongRequest, now time.Time) bufferVerdict {
 	percentOfLimit := func(percent int) int64 { return load.MemoryLimit * int64(percent) / 100 }
-	v := bufferVerdict{resets: map[connection]bool{}, refused: map[lb.TenantID]bool{}}
+	v := bufferVerdict{resets: map[connection]bool{}}
 
 	var visible int64
 	for _, s := range sockets {
@@ -170,7 +182,6 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	}
 	heap := load.heapBytes()
 	socketBytes := max(visible+b.lingeringBytes(now), load.SocketBytes)
-	v.memoryPercent = int(100 * (heap + socketBytes) / load.MemoryLimit)
 
 	if b.needsReports(load, socketBytes) {
 		b.reportUntil = now.Add(reportTime)
@@ -197,7 +208,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 
 	v.ended = heaviestTransfers(transfers, min(budget, b.hostBudget()))
 	for _, t := range v.ended {
-		b.lastReset[t.tenant] = now
+		b.ended = append(b.ended, endedTransfer{at: now, tenant: t.tenant, backend: t.backend})
 		b.recordReset(&v, t, now)
 	}
 
@@ -211,13 +222,38 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 
 	b.updateUsage(transfers, v.ended)
 
-	maps.DeleteFunc(b.lastReset, func(_ lb.TenantID, at time.Time) bool { return now.Sub(at) > reportDelay })
-	for id := range b.lastReset {
-		if v.memoryPercent > refusePercent && id != sharedListener {
-			v.refused[id] = true
+	b.refuseNewTransfers(&v, heap+socketBytes, load.MemoryLimit, now)
+	return v
+}
+
+// refuseNewTransfers keeps new transfers from filling the memory faster than resets free it. used and limit are in
+// bytes. Above refusePercent, it refuses the backends and the tenants whose transfers were just reset.
+//
+// One socket can grow to 32 MiB between two rounds, which is a large part of a small limit. Refusing its backend
+// stops further ones, so the largest socket does not count against the tenant's other Routes.
+func (b *bufferLimiter) refuseNewTransfers(v *bufferVerdict, used, limit int64, now time.Time) {
+	b.ended = slices.DeleteFunc(b.ended, func(t endedTransfer) bool { return now.Sub(t.at) > reportDelay })
+
+	v.refusedEndpoints = map[lb.TenantID]map[netip.AddrPort]bool{}
+	var largestSocket int64
+	for _, t := range b.ended {
+		if 100*used/limit <= refusePercent || t.tenant == sharedListener || !t.backend.remote.IsValid() {
+			continue
+		}
+		if v.refusedEndpoints[t.tenant] == nil {
+			v.refusedEndpoints[t.tenant] = map[netip.AddrPort]bool{}
+		}
+		v.refusedEndpoints[t.tenant][t.backend.remote] = true
+		largestSocket = max(largestSocket, t.backend.memory)
+	}
+
+	v.memoryPercent = int(100 * (used - largestSocket) / limit)
+	v.refused = map[lb.TenantID]bool{}
+	for _, t := range b.ended {
+		if v.memoryPercent > refusePercent && t.tenant != sharedListener {
+			v.refused[t.tenant] = true
 		}
 	}
-	return v
 }
 
 func (b *bufferLimiter) recordReset(v *bufferVerdict, t *transfer, now time.Time) {
@@ -375,6 +411,10 @@ func transfersOf(sockets map[connection]serverSocket, requests []LongRequest, re
 }
 
 func (t *transfer) add(s serverSocket) {
+	if !s.isClient && s.memory >= t.backend.memory {
+		t.backend = s.socket
+	}
+
 	t.bytes += s.memory
 	// The Server stops reading when its own buffer is full. The last read can add as much again.
 	if s.unread >= minTransferBytes {

@@ -230,6 +230,27 @@ func TestLateReportEndsRequestOfResetSocket(t *testing.T) {
 	}
 }
 
+func TestOneLargeSocketGetsOnlyItsBackendRefused(t *testing.T) {
+	for _, c := range []struct {
+		downloads               int
+		wantBackend, wantTenant bool
+	}{
+		{downloads: 2},
+		{downloads: 3, wantBackend: true},
+		{downloads: 4, wantBackend: true, wantTenant: true},
+	} {
+		s := newBufferScene()
+		s.load.MemoryLimit = 128 * mebibyte
+		endpoint := s.add(c.downloads, "a", "web", "198.51.100.1", 0, 32)[0].BackendRemote
+		s.requests = nil // The downloads are too young to be reported.
+
+		v := s.round()
+		if len(v.resets) == 0 || v.refusedEndpoints["a"][endpoint] != c.wantBackend || v.refused["a"] != c.wantTenant {
+			t.Errorf("%d downloads: got %d resets, and refusals for %v and %v", c.downloads, len(v.resets), v.refusedEndpoints, v.refused)
+		}
+	}
+}
+
 func TestRequestWithLostSocketEndsOnlyIfMemoryIsHidden(t *testing.T) {
 	s := newBufferScene()
 	download := s.download(1, "a", "web", "198.51.100.1")[0]

@@ -88,6 +88,16 @@ type Refusal struct {
 	// Connections are closed as soon as their tenant is known. Requests get status 503. Without new
 	// BackendConnections, requests wait for an existing one.
 	Connections, Requests, BackendConnections bool
+	// Endpoints refuses requests like Requests, but only those to the backends that have one of these endpoints.
+	Endpoints map[netip.AddrPort]bool
+}
+
+// RefusesRequestsTo takes a backend of the refused tenant.
+func (r Refusal) RefusesRequestsTo(b *Backend) bool {
+	if r.Requests || len(r.Endpoints) == 0 {
+		return r.Requests
+	}
+	return slices.ContainsFunc(b.Endpoints, func(endpoint netip.AddrPort) bool { return r.Endpoints[endpoint] })
 }
 
 // limitSettings is the part of a Config that the limits depend on. It is immutable.
@@ -302,6 +312,11 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 		refusal := verdict.refusals[id]
 		// Envoy keeps the headers of up to MaxStreams requests on a new connection, even if it then refuses them.
 		refusal.Requests, refusal.Connections = true, true
+		verdict.refusals[id] = refusal
+	}
+	for id, endpoints := range buffers.refusedEndpoints {
+		refusal := verdict.refusals[id]
+		refusal.Endpoints = endpoints
 		verdict.refusals[id] = refusal
 	}
 	settings.keepSharedListenersOpen(verdict.refusals)

@@ -307,11 +307,12 @@ func refusalKeys(refusals map[lb.TenantID]layer7.Refusal, backends map[lb.Backen
 	}
 	for id, b := range backends {
 		refusal := refusals[id.Tenant]
-		if refusal.Requests {
+		refusesRequests := refusal.RefusesRequestsTo(b)
+		if refusesRequests {
 			trip(backendUse{id: id, kind: forPassthrough}, "max_connections")
 		}
 		for _, use := range httpUses(id, b) {
-			if refusal.Requests {
+			if refusesRequests {
 				trip(use, "max_requests")
 				trip(use, "max_pending_requests")
 			}

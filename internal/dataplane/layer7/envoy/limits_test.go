@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"regexp"
 	"sync"
 	"testing"
@@ -103,9 +104,11 @@ func TestCapacityFollowsEnvoysMemoryLimit(t *testing.T) {
 
 func TestRefusalsAffectOnlyTheirTenantAndReplaceEarlierOnes(t *testing.T) {
 	envoy := &runtimeAdmin{keys: map[string]string{"unrelated": "1", "fairlead.refuse.green": "true"}}
+	endpoints := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:80")}
 	s := serverWithAdmin(t, dirOfRunningEnvoy(t), envoy, &layer7.Config{Backends: map[lb.BackendID]*layer7.Backend{
-		{Tenant: "blue", Pool: "web"}:  {MaxMirrored: 1},
-		{Tenant: "green", Pool: "web"}: {},
+		{Tenant: "blue", Pool: "web"}:   {MaxMirrored: 1},
+		{Tenant: "blue", Pool: "files"}: {Endpoints: endpoints},
+		{Tenant: "green", Pool: "web"}:  {Endpoints: endpoints},
 	}})
 
 	for _, step := range []struct {
@@ -113,7 +116,15 @@ func TestRefusalsAffectOnlyTheirTenantAndReplaceEarlierOnes(t *testing.T) {
 		want    map[string]string
 	}{
 		{layer7.Refusal{Connections: true}, map[string]string{"fairlead.refuse.blue": "true"}},
+		{layer7.Refusal{Endpoints: map[netip.AddrPort]bool{endpoints[0]: true}}, map[string]string{
+			"circuit_breakers.http/blue/files.default.max_requests":         "0",
+			"circuit_breakers.http/blue/files.default.max_pending_requests": "0",
+			"circuit_breakers.tcp/blue/files.default.max_connections":       "0",
+		}},
 		{layer7.Refusal{Requests: true}, map[string]string{
+			"circuit_breakers.http/blue/files.default.max_requests":         "0",
+			"circuit_breakers.http/blue/files.default.max_pending_requests": "0",
+			"circuit_breakers.tcp/blue/files.default.max_connections":       "0",
 			"circuit_breakers.http/blue/web.default.max_requests":           "0",
 			"circuit_breakers.http/blue/web.default.max_pending_requests":   "0",
 			"circuit_breakers.mirror/blue/web.default.max_requests":         "0",
@@ -121,6 +132,7 @@ func TestRefusalsAffectOnlyTheirTenantAndReplaceEarlierOnes(t *testing.T) {
 			"circuit_breakers.tcp/blue/web.default.max_connections":         "0",
 		}},
 		{layer7.Refusal{BackendConnections: true}, map[string]string{
+			"circuit_breakers.http/blue/files.default.max_connections": "0",
 			"circuit_breakers.http/blue/web.default.max_connections":   "0",
 			"circuit_breakers.mirror/blue/web.default.max_connections": "0",
 		}},
