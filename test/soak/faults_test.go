@@ -27,7 +27,10 @@ import (
 const (
 	// upgradeStepTimeout limits each wait of an upgrade, which a second fault can block.
 	upgradeStepTimeout = 25 * time.Second
-	lossPercent        = 5
+	// stopTimeout ends a connector's drain, which held connections would prolong to a minute. It exceeds the 30 seconds
+	// for which Envoy reuses a connection through a tunnel.
+	stopTimeout = 35 * time.Second
+	lossPercent = 5
 )
 
 func (w *world) proxy(p Party) *lan.Proxy { return w.Proxies[p.Number-1] }
@@ -294,7 +297,7 @@ func (w *world) restart(p *testkit.Process, host *netns.Namespace) error {
 		return nil
 	}
 	w.note("restart %s", p.Name())
-	stopping, cancel := context.WithTimeout(w.t.Context(), upgradeStepTimeout)
+	stopping, cancel := context.WithTimeout(w.t.Context(), stopTimeout)
 	defer cancel()
 	if err := p.Restart(stopping); err != nil || host == nil {
 		return err
