@@ -61,6 +61,20 @@ func lostCarrier() failure {
 	return failure{name: "lost carrier", cause: func(n *node) { n.unplug("eth0") }, repair: func(n *node) { n.plugIn("eth0") }}
 }
 
+// lostAddress is a lost carrier on a host whose network manager then removes the link's address.
+func lostAddress() failure {
+	var links []link
+	cause := func(n *node) {
+		links, n.links = n.links, nil
+		n.notifyLinks()
+	}
+	repair := func(n *node) {
+		n.links = links
+		n.notifyLinks()
+	}
+	return failure{name: "lost address", cause: cause, repair: repair}
+}
+
 func lostNetwork() failure {
 	return failure{name: "lost network", cause: func(n *node) { n.isolated = true }, repair: func(n *node) { n.isolated = false }}
 }
@@ -121,7 +135,7 @@ func TestFailoverDecisions(t *testing.T) {
 			}
 		}
 
-		for _, f := range []failure{lostRouter(), lostCarrier(), lostTargets(), failedUpdates(), lostNetwork()} {
+		for _, f := range []failure{lostRouter(), lostCarrier(), lostAddress(), lostTargets(), failedUpdates(), lostNetwork()} {
 			run("flapping "+f.name, func(l *lan) { l.flap(f, 8*time.Second, 8*time.Second, maxFlapMoves) })
 		}
 		run("one renewal in 30 seconds", func(l *lan) { l.flap(lostHub(), 30*time.Second-decisionStep, decisionStep, 4) })
@@ -319,6 +333,60 @@ func TestRouterThatIgnoresProbesMovesNothing(t *testing.T) {
 			l.expectSharedBy(l.nodes...)
 			l.nodes[0].expectHealthy()
 		}
+	})
+}
+
+func TestRouterThatAnswersRarelyMovesNothing(t *testing.T) {
+	simulate(t, func(_ *testing.T, l *lan) {
+		l.startPool(2)
+		l.routerIsSilent = true
+		l.run(4 * time.Second)
+
+		// The router answers the proxies in turns.
+		l.routerIsSilent = false
+		for range 10 {
+			l.nodes[0].lostRouter, l.nodes[1].lostRouter = true, false
+			l.run(3 * time.Second)
+			l.expectSharedBy(l.nodes...)
+
+			l.nodes[0].lostRouter, l.nodes[1].lostRouter = false, true
+			l.run(3 * time.Second)
+			l.expectSharedBy(l.nodes...)
+		}
+	})
+}
+
+func TestProxyThatStartedOnBlockedPortRepeatsItsAnnouncements(t *testing.T) {
+	simulate(t, func(_ *testing.T, l *lan) {
+		l.startPool(2)
+		blocked, peer := l.nodes[0], l.nodes[1]
+		blocked.powerOff()
+		l.runCoarsely(5 * time.Second)
+		blocked.isolated = true
+		blocked.powerOn()
+		l.runCoarsely(10 * time.Second)
+
+		peer.powerOff()
+		l.runCoarsely(time.Second)
+		blocked.isolated = false
+		l.expectRules("the port opened", l.brokenRule)
+	})
+}
+
+func TestProxyWithoutHubYieldsToPeerWhoseLinkHasFlapped(t *testing.T) {
+	simulate(t, func(_ *testing.T, l *lan) {
+		l.startPool(2)
+		stale, flapping := l.nodes[0], l.nodes[1]
+		for _, seconds := range []time.Duration{5, 20, 35, 65, 2} {
+			flapping.unplug("eth0")
+			l.runCoarsely(time.Second)
+			flapping.plugIn("eth0")
+			l.runCoarsely(seconds * time.Second)
+		}
+
+		stale.hubUnreachable = true
+		l.runCoarsely(hubLossTime)
+		l.expectSharedBy(flapping)
 	})
 }
 

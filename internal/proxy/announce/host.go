@@ -20,8 +20,7 @@ type host interface {
 	// WatchLinks sets changed whenever the result of Links may have changed.
 	WatchLinks(changed *atomic.Bool) (stop func(), err error)
 	HasDefaultRoute(family) bool
-	// Router returns the next hop of the default route if the host resolves it with ARP or NDP on a link.
-	// Otherwise, the result is invalid.
+	// Router returns the first next hop of a link's default route. The result is invalid if there is none.
 	Router(link) netip.Addr
 	// RestrictARP stops the kernel from answering on a link for the addresses on lo.
 	RestrictARP(link) error

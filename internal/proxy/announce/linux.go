@@ -19,7 +19,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"github.com/mdlayher/netlink"
 	rtnetlink "github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -146,32 +145,17 @@ func (linuxHost) HasDefaultRoute(f family) bool {
 	return !slices.ContainsFunc(noRoute, func(target error) bool { return errors.Is(err, target) })
 }
 
-// Router omits a router with a static neighbor entry, because that works without answering any probe.
+// Router also finds a default route that has a higher metric than that of another link, or that a rule selects
+// for the link's address.
 func (linuxHost) Router(l link) netip.Addr {
-	routes, err := rtnetlink.RouteGet(net.ParseIP(distantAddress(l.family())))
+	onLink := &rtnetlink.RouteGetOptions{OifIndex: l.index, SrcAddr: l.address.Addr().AsSlice()}
+	routes, err := rtnetlink.RouteGetWithOptions(net.ParseIP(distantAddress(l.family())), onLink)
 	if err != nil || len(routes) == 0 || routes[0].LinkIndex != l.index {
 		return netip.Addr{}
 	}
 
-	router, ok := netip.AddrFromSlice(routes[0].Gw)
-	if !ok || hasStaticNeighbor(l, router.Unmap()) {
-		return netip.Addr{}
-	}
+	router, _ := netip.AddrFromSlice(routes[0].Gw) // The result is invalid if the route has no gateway.
 	return router.Unmap()
-}
-
-// hasStaticNeighbor reads a single entry, because the neighbor table can have thousands.
-func hasStaticNeighbor(l link, a netip.Addr) bool {
-	request := nl.NewNetlinkRequest(unix.RTM_GETNEIGH, 0)
-	request.AddData(&rtnetlink.Ndmsg{Family: uint8(nl.GetIPFamily(a.AsSlice())), Index: uint32(l.index)})
-	request.AddData(nl.NewRtAttr(unix.NDA_DST, a.AsSlice()))
-	replies, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWNEIGH)
-	if err != nil || len(replies) == 0 {
-		return false // There is no entry.
-	}
-
-	entry, err := rtnetlink.NeighDeserialize(replies[0])
-	return err == nil && entry.State&(unix.NUD_PERMANENT|unix.NUD_NOARP) != 0
 }
 
 func (linuxHost) RestrictARP(l link) error { return layer2.RestrictARP(l.netInterface()) }

@@ -26,8 +26,7 @@ type subnet struct {
 	conflict     Problem
 	defaultRoute defaultRoute
 	// router is the last result of host.Router.
-	router   netip.Addr
-	recovery membership.Recovery
+	router netip.Addr
 	// arpRestricted is true once the kernel no longer answers for the addresses on lo.
 	arpRestricted bool
 	// These are the last errors from opening the responder, restricting ARP and updating the ring.
@@ -150,6 +149,9 @@ func (c *Coordinator) reconfigureSubnet(s *subnet) {
 	current := c.links.current(s.link, c.bgp.plan.interfaceName)
 	switch {
 	case current == nil:
+		if s.up { // Network managers remove the addresses of a link that loses its carrier.
+			s.group.LinkLost()
+		}
 		c.closeSubnet(s)
 	case current.up != s.up:
 		s.up = current.up
@@ -186,7 +188,7 @@ func (c *Coordinator) joinGroup(s *subnet) {
 		Key:              c.key,
 		Subnet:           s.prefix(),
 		ForwardsInKernel: c.options.ForwardsInKernel,
-		Recovery:         &s.recovery,
+		Recovery:         c.subnets.recoveryOf(s.prefix()),
 		Relay:            func(others []membership.Peer) bool { return s.syncRing(others, c.config, c.departure) },
 		Confirm:          c.options.Fitness.Confirm,
 		TestAll:          c.options.Fitness.TestAll,

@@ -6,12 +6,15 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
 // subnetSet owns the subnets that routes have used, and finds their problems. Coordinator.mu guards
 // the set and its subnets.
 type subnetSet struct {
 	all []*subnet
+	// recoveries outlasts the subnets, which close whenever the host loses its address on them.
+	recoveries map[netip.Prefix]*membership.Recovery
 	// ringsPruned is true if the kernel has no relay tables of other subnets.
 	ringsPruned bool
 }
@@ -24,6 +27,16 @@ func (set *subnetSet) find(prefix netip.Prefix) *subnet {
 		}
 	}
 	return nil
+}
+
+func (set *subnetSet) recoveryOf(prefix netip.Prefix) *membership.Recovery {
+	if set.recoveries == nil {
+		set.recoveries = map[netip.Prefix]*membership.Recovery{}
+	}
+	if set.recoveries[prefix] == nil {
+		set.recoveries[prefix] = &membership.Recovery{}
+	}
+	return set.recoveries[prefix]
 }
 
 func (set *subnetSet) add(s *subnet) { set.all = append(set.all, s) }

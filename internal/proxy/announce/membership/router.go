@@ -12,6 +12,10 @@ const (
 	// An unanswered probe is repeated after routerRetryTicks, up to routerRetries times in a row.
 	routerRetryTicks = 2
 	routerRetries    = 15
+	// toleratedProbes allows for one lost probe, and one that is under way.
+	toleratedProbes = 2
+	// steadyAnswers is the number of timely answers in a row after which a router that was late is reliable again.
+	steadyAnswers = 3
 )
 
 // router tracks whether this host's default router answers ARP or NDP probes. Silence alone proves nothing,
@@ -22,14 +26,18 @@ type router struct {
 	// untilProbe counts down the ticks to the next probe. unanswered counts the probes since the last answer.
 	untilProbe, unanswered int
 	hasAnswered            bool
+	// untilSteady counts down the timely answers after a late one. A router that limits its answers would
+	// otherwise seem to prefer one proxy after the other.
+	untilSteady int
 	// peerLead counts the consecutive ticks in which only a peer has got answers.
 	peerLead int
 	// isLost is true from a lasting peerLead until the next answer.
 	isLost bool
 }
 
-// answers allows for one lost probe, and one that is under way.
-func (r *router) answers() bool { return r.hasAnswered && r.unanswered <= 2 }
+func (r *router) answers() bool { return r.hasAnswered && r.unanswered <= toleratedProbes }
+
+func (r *router) answersSteadily() bool { return r.answers() && r.untilSteady == 0 }
 
 func (r *router) isLate() bool { return r.unanswered > 1 }
 
@@ -43,11 +51,19 @@ func (g *Group) RouterAnswered(a netip.Addr) {
 		return
 	}
 
-	// While this host was cut off, a peer may have announced its addresses, and then failed.
-	if g.router.hasAnswered && !g.router.answers() {
+	previous := g.router
+	g.router = router{address: a, untilProbe: g.ticks(routerInterval), hasAnswered: true}
+	if previous.unanswered > toleratedProbes {
+		g.router.untilSteady = steadyAnswers
+	} else {
+		g.router.untilSteady = max(previous.untilSteady-1, 0)
+	}
+
+	// While this host was cut off, a peer may have announced its addresses, and then failed. An unsteady period
+	// repeats the announcements only at its start and its end.
+	if (previous.untilSteady == 0) != (g.router.untilSteady == 0) {
 		g.mustRepeat = true
 	}
-	g.router = router{address: a, untilProbe: g.ticks(routerInterval), hasAnswered: true}
 }
 
 // LostRouter returns the address of the default router if that answers only the peers. Otherwise, the result

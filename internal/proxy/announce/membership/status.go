@@ -168,11 +168,12 @@ func (g *Group) flags(local Local) byte {
 	if local.Status == Draining && g.age > g.standsInUntil {
 		flags |= flagIsLeaving
 	}
-	if g.router.answers() {
+	if g.router.answersSteadily() {
 		flags |= flagRouterAnswers
 	}
 	// If the hub is slow for everyone, the addresses would otherwise follow each renewal from proxy to proxy.
-	if local.Contact == verdict.Current && !g.IsRecovering() {
+	recoversFromStale := g.IsRecovering() && g.options.Recovery.status == Stale
+	if local.Contact == verdict.Current && !recoversFromStale {
 		flags |= flagHasHub
 	}
 	return flags
