@@ -19,6 +19,8 @@ type host struct {
 	// tunnels are not up yet.
 	isOff, lacksHub, isRestarting, isConnecting bool
 	lacksTargets, lacksEnvoy, isDraining        bool
+	// failsUpdates means that the proxy keeps forwarding with its old rules.
+	failsUpdates bool
 }
 
 func (h *host) canServe() bool {
@@ -28,12 +30,20 @@ func (h *host) canServe() bool {
 // isKnownToServe reports whether the manager has evidence that the proxy can serve.
 func (h *host) isKnownToServe() bool { return h.canServe() && !h.lacksHub && !h.isRestarting }
 
+// isPreferred reports whether the proxy must get traffic. The others get some only if there is no such proxy.
+func (h *host) isPreferred() bool { return h.isKnownToServe() && !h.isDraining && !h.failsUpdates }
+
 // publish updates the manager's view through the proxy's status.
 func (h *host) publish(p *proxystate.Proxy) {
 	p.Draining = h.isDraining
 	p.Live = !h.isOff && !h.lacksHub
 	if !p.Live {
 		return
+	}
+
+	p.Fitness = v1alpha1.ProxyFit
+	if h.failsUpdates {
+		p.Fitness = v1alpha1.ProxyFailing
 	}
 
 	var finding verdict.Finding
@@ -64,6 +74,7 @@ func failures() []failure {
 		{"restart", func(h *host, isPresent bool) { h.isRestarting = isPresent }},
 		{"lost targets", func(h *host, isPresent bool) { h.lacksTargets = isPresent }},
 		{"stopped Envoy", func(h *host, isPresent bool) { h.lacksEnvoy = isPresent }},
+		{"failed updates", func(h *host, isPresent bool) { h.failsUpdates = isPresent }},
 		{"drain", func(h *host, isPresent bool) { h.isDraining = isPresent }},
 	}
 }
@@ -115,12 +126,11 @@ func (p *pool) change(f failure, number int, isPresent bool) {
 		p.step(event, elapsed)
 	}
 
-	if !slices.ContainsFunc(p.hosts, func(h host) bool { return h.isKnownToServe() && !h.isDraining }) {
+	if !slices.ContainsFunc(p.hosts, func(h host) bool { return h.isPreferred() }) {
 		return
 	}
 	for i, h := range p.hosts {
-		isExpected := h.isKnownToServe() && !h.isDraining
-		if isReady := p.ready.Has(p.proxies[i].Name); isReady != isExpected && !h.isRestarting {
+		if isReady := p.ready.Has(p.proxies[i].Name); isReady != h.isPreferred() && !h.isRestarting {
 			p.Fatalf("after %s, %v get traffic; the hosts are %+v", event, sets.List(p.ready), p.hosts)
 		}
 	}

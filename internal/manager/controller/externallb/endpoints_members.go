@@ -195,7 +195,7 @@ func (m *member) trackOutdone(ready []*proxystate.Proxy, now time.Time) (isWaiti
 //  1. A ready member joins once it has proved that it can serve the address, unless another serves it better.
 //  2. It leaves if another serves it better: at once if its own host is at fault, and otherwise after
 //     targetFaultDelay.
-//  3. If none of those can serve the address, an unreachable proxy that could do so stays.
+//  3. If none of those can serve the address, an unreachable or failing proxy that could do so stays.
 //  4. If these rules select no proxy, all ready members get the traffic.
 func chooseEndpoints(a netip.Addr, members []*member, current sets.Set[string], now time.Time) sets.Set[string] {
 	ready := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !m.state.IsReady() })
@@ -211,7 +211,8 @@ func chooseEndpoints(a netip.Addr, members []*member, current sets.Set[string], 
 	mayServe := func(m *member) bool { return !m.NodeExcluded && !m.OutOfService && !m.Impaired[a].Unusable }
 	if !slices.ContainsFunc(chosen, mayServe) {
 		for _, m := range members {
-			if !m.Live && current.Has(m.Name) && mayServe(m) {
+			mayStillForward := !m.Live || m.Verdict().Fitness == v1alpha1.ProxyFailing
+			if mayStillForward && current.Has(m.Name) && mayServe(m) {
 				chosen = append(chosen, m)
 			}
 		}
