@@ -24,6 +24,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -455,7 +456,14 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant, f *st
 	if v := lease.Annotations[v1alpha1.AnnotationVersion]; versionPattern.MatchString(v) {
 		s.version = v
 	}
-	left := s.agent.observe(renewal, r.Now(), tenancy.AgentTimeout(lease))
+
+	timeout := tenancy.AgentTimeout(lease)
+	connected := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected)
+	if s.agent.seen.IsZero() && connected != nil && connected.Reason == v1alpha1.ReasonAgentLeaseExpired {
+		// The previous manager saw the Lease expire, so it stays expired until the agent renews it.
+		s.agent = heartbeat{value: renewal, seen: r.Now().Add(-timeout)}
+	}
+	left := s.agent.observe(renewal, r.Now(), timeout)
 	f.lease, f.leaseExpired = lease, left <= 0
 	requeueAfter := max(left, 0)
 	if value := lease.Annotations[v1alpha1.AnnotationRejectedCluster]; value != "" {

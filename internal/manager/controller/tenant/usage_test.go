@@ -138,3 +138,30 @@ func TestFailingWatchesDegradeTenant(t *testing.T) {
 		t.Errorf("got %+v after the recovery, want a false condition", got)
 	}
 }
+
+func TestExpiredLeaseStaysExpiredAfterRestart(t *testing.T) {
+	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web", UID: "uid"}}
+	tenant.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAgentConnected, Reason: v1alpha1.ReasonAgentLeaseExpired}}
+	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: tenant.NamespaceName(), Name: v1alpha1.AgentLease}}
+	api := fake.NewClientBuilder().WithObjects(lease).Build()
+	r := &Reconciler{Options: Options{Client: api, Now: time.Now}, agents: map[string]heartbeats{}}
+
+	isExpired := func() bool {
+		var inputs statusInputs
+		if _, err := r.observeAgent(t.Context(), tenant, &inputs); err != nil {
+			t.Fatal(err)
+		}
+		return inputs.leaseExpired
+	}
+	if !isExpired() {
+		t.Error("a new manager takes the agent for connected")
+	}
+
+	lease.Spec.RenewTime = new(metav1.NowMicro())
+	if err := api.Update(t.Context(), lease); err != nil {
+		t.Fatal(err)
+	}
+	if isExpired() {
+		t.Error("the Lease is still expired after its renewal")
+	}
+}
