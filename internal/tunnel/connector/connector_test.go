@@ -192,3 +192,31 @@ func TestTunnelReturnsToEntryIfHostCannotAnswer(t *testing.T) {
 		t.Error("the tunnel has not tried the host")
 	}
 }
+
+func TestCutOffConnectorTriesNewTargets(t *testing.T) {
+	table := newTargets()
+	published := tunnel.Targets{}
+	for i, address := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "169.254.169.254"} {
+		published[i] = tunnel.Target{Address: netip.MustParseAddr(address), TCP: []uint16{80}}
+	}
+	table.set(published)
+
+	var s silence
+	dead, now := netip.MustParseAddrPort("10.0.0.1:80"), time.Now()
+	s.attempted(dead, now)
+	now = now.Add(retestInterval)
+	if s.cutOffFrom(now) == nil {
+		t.Fatal("the connector is not cut off, although the only target that it has tried is silent")
+	}
+
+	targets := s.sample(table.sample(retestCount), now)
+	for _, target := range targets {
+		s.attempted(target, now)
+		if target != dead {
+			s.answered(target.Addr())
+		}
+	}
+	if silent := s.cutOffFrom(now); silent != nil || len(targets) != 3 {
+		t.Errorf("after tests of %v, the connector is cut off from %v", targets, silent)
+	}
+}

@@ -100,13 +100,19 @@ func (s *silence) cutOffFrom(now time.Time) map[netip.Addr]bool {
 }
 
 // sample returns up to retestCount targets that nothing has tried for retestInterval. The order of the map
-// varies the choice.
-func (s *silence) sample(now time.Time) (targets []netip.AddrPort) {
+// varies the choice. It adds those of published that were never tried, because a connector that is cut off gets
+// no connections, and would otherwise be judged forever by a few Pods that are down.
+func (s *silence) sample(published []netip.AddrPort, now time.Time) (targets []netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for a, h := range s.targets {
 		if len(targets) < retestCount && now.Sub(h.lastAttempt) >= retestInterval {
 			targets = append(targets, netip.AddrPortFrom(a, h.port))
+		}
+	}
+	for _, target := range published {
+		if s.targets[target.Addr()] == nil {
+			targets = append(targets, target)
 		}
 	}
 	return targets
@@ -148,7 +154,7 @@ func (c *Connector) watchTargets(now time.Time) {
 
 	if isCutOff && now.Sub(c.retested) >= retestInterval {
 		c.retested = now
-		for _, target := range c.tcp.silence.sample(now) {
+		for _, target := range c.tcp.silence.sample(c.targets.sample(retestCount), now) {
 			go c.tcp.retest(target)
 		}
 	}

@@ -73,7 +73,7 @@ func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination,
 	}
 	address := target.Address.Unmap().WithZone("")
 	published := t.block.Contains(tunneladdr.IPv4(alias.Addr())) && slices.Contains(ports, alias.Port())
-	if !published || !address.IsGlobalUnicast() || lb.IsSensitive(address) {
+	if !published || !isSafeToDial(address) {
 		return destination{}, false
 	}
 
@@ -83,6 +83,23 @@ func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination,
 		alias:   ping.AliasPort{Index: uint16(index), Port: alias.Port()},
 		holder:  holder{namespace: namespace, set: set, port: alias.Port()},
 	}, true
+}
+
+func isSafeToDial(a netip.Addr) bool { return a.IsGlobalUnicast() && !lb.IsSensitive(a) }
+
+// sample returns a TCP port of each of up to count targets. The order of the map varies the choice.
+func (t *targets) sample(count int) (ports []netip.AddrPort) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, target := range t.byIndex {
+		if len(ports) == count {
+			break
+		}
+		if address := target.Address.Unmap().WithZone(""); len(target.TCP) > 0 && isSafeToDial(address) {
+			ports = append(ports, netip.AddrPortFrom(address, target.TCP[0]))
+		}
+	}
+	return ports
 }
 
 // await is like find, but waits up to publishTimeout for an unknown alias, because a proxy can learn of a new Pod
