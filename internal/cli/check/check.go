@@ -11,10 +11,12 @@ import (
 	"slices"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/minversion"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -302,6 +304,7 @@ func (r *Report) checkAgents(f *Facts) {
 		x := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
 		renewal, seen := f.AgentLeases[t.NamespaceName()]
 		ready := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
+		degraded := inspect.CurrentCondition(t.Status.Conditions, clusterv1.ConditionDegraded, t.Generation)
 		switch {
 		case ready != nil && ready.Status != metav1.ConditionTrue:
 			c.State, c.Message, c.Since, c.Fix = output.Broken, ready.Reason+": "+ready.Message, &ready.LastTransitionTime, output.Fix(ready.Reason)
@@ -312,6 +315,9 @@ func (r *Report) checkAgents(f *Facts) {
 		case seen && f.Now.Sub(renewal.RenewTime) > renewal.Timeout.Duration:
 			c.State, c.Message = output.Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", output.FormatDuration(f.Now.Sub(renewal.RenewTime)))
 			c.Since, c.Fix = &metav1.Time{Time: renewal.RenewTime}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
+		case degraded != nil && degraded.Reason == watchhealth.ReasonWatchFailing:
+			c.State, c.Message = output.Warning, degraded.Reason+": "+degraded.Message
+			c.Since, c.Fix = &degraded.LastTransitionTime, output.Fix(degraded.Reason)
 		case renewal.RejectedCluster != "":
 			c.State, c.Message = output.Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.RejectedCluster
 			c.Fix = output.Fix(v1alpha1.ReasonClusterUIDMismatch)

@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -203,12 +204,16 @@ func tenantStage(o *inspect.Objects, namespace string) output.Stage {
 		return r
 	}
 	c := inspect.CurrentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+	degraded := inspect.CurrentCondition(t.Status.Conditions, clusterv1.ConditionDegraded, t.Generation)
 	switch {
 	case c == nil:
 		r.State, r.Message = output.Warning, t.Name+": the manager has not reported the agent's status yet"
 	case c.Status != metav1.ConditionTrue:
 		// This is only a warning, because existing load balancers keep working without the agent.
 		r.FromCondition(c, output.Warning)
+	case degraded != nil && degraded.Reason == watchhealth.ReasonWatchFailing:
+		r.State, r.Reason, r.Message = output.Warning, degraded.Reason, degraded.Message
+		r.Since, r.Fix = &degraded.LastTransitionTime, output.Fix(degraded.Reason)
 	default:
 		r.Message += ", agent connected"
 		if ago, ok := o.LeaseAge(o.Lease(namespace, v1alpha1.AgentLease)); ok {

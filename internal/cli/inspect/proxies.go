@@ -105,16 +105,23 @@ func DescribeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 }
 
 // ReleaseBlockers returns the proxies that have not confirmed that they stopped serving Address a.
-// It does not check whether the namespaces of the Address's LoadBalancers still exist, and treats
-// them all as existing.
+// Users may lack permission to read Namespaces. One counts as deleted if it has no ProxyReport,
+// although the proxies are live and would write one.
 func ReleaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*proxystate.Proxy) []proxystate.Waiting {
 	release := proxystate.Release{Name: a.Name, UID: string(a.UID)}
 	release.Version, _ = proxystate.ParseVersion(a.ResourceVersion) // If the resource version is invalid, a proxy counts as having released the address only if its ProxyReport says so.
 	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
 		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})
+
+	isUnreachable := func(p *proxystate.Proxy) bool { return !p.Live && !p.OutOfService }
 	for _, h := range a.Spec.Holders {
-		release.Namespaces = append(release.Namespaces, h.Namespace)
+		hasReports := slices.ContainsFunc(o.Reports, func(r *v1alpha1.ProxyReport) bool { return r.Namespace == h.Namespace })
+		if hasReports || slices.ContainsFunc(proxies, isUnreachable) {
+			release.Namespaces = append(release.Namespaces, h.Namespace)
+		} else {
+			release.LacksNamespace = true
+		}
 	}
 	return proxystate.PendingRelease(release, proxies)
 }

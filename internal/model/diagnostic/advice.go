@@ -40,9 +40,9 @@ func UnreachableProxies(names ...string) string {
 		shown--
 	}
 
-	format := "proxy %s is unreachable; the hub administrator must restart it, or make sure that its host is off and run `%s`"
+	format := "proxy %s is unreachable; the hub administrator must restart or reconnect it, or make sure that its host is off and run `%s`"
 	if len(names) > 1 {
-		format = "proxies %s are unreachable; the hub administrator must restart them, or make sure that their hosts are off and run `%s`"
+		format = "proxies %s are unreachable; the hub administrator must restart or reconnect them, or make sure that their hosts are off and run `%s`"
 	}
 	return fmt.Sprintf(format, List(names, shown), "kubectl fairlead fence "+strings.Join(names[:shown], " "))
 }
