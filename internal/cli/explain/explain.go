@@ -213,7 +213,7 @@ func tenantStage(o *inspect.Objects, namespace string) output.Stage {
 		r.FromCondition(c, output.Warning)
 	case degraded != nil && degraded.Reason == watchhealth.ReasonWatchFailing:
 		r.State, r.Reason, r.Message = output.Warning, degraded.Reason, degraded.Message
-		r.Since, r.Fix = &degraded.LastTransitionTime, output.Fix(degraded.Reason)
+		r.Since = &degraded.LastTransitionTime
 	default:
 		r.Message += ", agent connected"
 		if ago, ok := o.LeaseAge(o.Lease(namespace, v1alpha1.AgentLease)); ok {
