@@ -340,11 +340,13 @@ func (w *world) recordFailureLocked(x *requester, began time.Time, err error) {
 		w.noteLocked("%s: %s", x, details)
 	}
 	w.tally.failed++
+	hadConnection := x.keepsAlive && x.streak > 0
 	x.streak = 0
 
 	t := w.trafficOf(x)
+	hasLostConnection := hadConnection && MayBreak(w.faults, t)
 	isDelayed := MayDelay(w.faults, t) && traffic.KindOf(err) == traffic.FailureTimeout
-	if !w.mayFailLocked(t, began) && !isDelayed && !x.isTemporary {
+	if !w.mayFailLocked(t, began) && !isDelayed && !hasLostConnection && !x.isTemporary {
 		w.violateLocked(Available, x.String(), details)
 	}
 }
