@@ -5,6 +5,7 @@ package soak
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/test/framework/lan"
 )
@@ -61,4 +62,18 @@ func TestSoakRegressions(t *testing.T) {
 			w.checkRestart(uint64(i))
 		})
 	}
+}
+
+// TestStallAfterSlowEnvoy starts stalled downloads while the proxies' memory limiters take their longest pause,
+// which one slow answer of Envoy causes.
+func TestStallAfterSlowEnvoy(t *testing.T) {
+	w := startWorld(t, Topology{Entry: ARP, Targets: Pods, Proxies: 1})
+	resume, err := w.freeze(Party{Envoy, 1})
+	w.must(err)
+	time.Sleep(600 * time.Millisecond)
+	w.must(resume())
+
+	repair := w.stall()
+	time.Sleep(5 * time.Second)
+	w.must(repair())
 }

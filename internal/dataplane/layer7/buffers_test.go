@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -316,5 +317,17 @@ func TestLargeHeadersCountAsBuffers(t *testing.T) {
 		if v := s.round(); (len(v.resets) > 0) != wantResets {
 			t.Errorf("got %d resets with headers of %d bytes", len(v.resets), headerBytes)
 		}
+	}
+}
+
+func TestGrowingSocketsEndLongPause(t *testing.T) {
+	for bytesPerSecond, want := range map[int]time.Duration{mebibyte: maxLimitPause, 50 * mebibyte: minLimitPause} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			hostUsage := func() (int, bool) { return int(time.Since(began).Seconds() * float64(bytesPerSecond)), true }
+			if !awaitRound(t.Context(), maxLimitPause, 128*mebibyte, hostUsage) || time.Since(began) != want {
+				t.Errorf("with %d bytes per second, the pause took %v, want %v", bytesPerSecond, time.Since(began), want)
+			}
+		})
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/backoff"
 )
 
 // These limits apply to every Server.
@@ -216,25 +217,38 @@ func (d *Dataplane) enforceLimits(ctx context.Context) {
 		resetLog:    rate.Sometimes{Interval: 10 * time.Second},
 	}
 	errorLog := rate.Sometimes{Interval: time.Minute}
-	pause := time.NewTimer(minLimitPause)
-	defer pause.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-pause.C:
-		}
-
+	pause := minLimitPause
+	for awaitRound(ctx, pause, l.load.MemoryLimit, socketmem.HostUsage) {
 		began := time.Now()
 		if err := d.limitOnce(ctx, l); err != nil && ctx.Err() == nil {
 			errorLog.Do(func() { d.o.Logger.Warn("failed to enforce the limits on HTTP connections", "err", err) })
 		}
+
+		pause = min(max(limitPauseFactor*time.Since(began), minLimitPause), maxLimitPause)
 		if began.Before(l.buffers.reportUntil) {
-			pause.Reset(shortMemoryPause)
-		} else {
-			pause.Reset(min(max(limitPauseFactor*time.Since(began), minLimitPause), maxLimitPause))
+			pause = shortMemoryPause
 		}
 	}
+}
+
+// awaitRound waits for pause, and returns false if ctx is done first. One slow answer of the Server makes the pause
+// long enough for buffers to fill its memory. So the wait ends early if the host's sockets, which are cheap to
+// measure, grow by reportSocketPercent of memoryLimit. That limit is in bytes, or 0 if unknown.
+func awaitRound(ctx context.Context, pause time.Duration, memoryLimit int64, hostUsage func() (bytes int, known bool)) bool {
+	if pause <= minLimitPause || memoryLimit == 0 {
+		return backoff.Sleep(ctx, pause)
+	}
+
+	before, _ := hostUsage() // An unknown usage is 0, and never grows.
+	for remaining := pause; remaining > 0; remaining -= minLimitPause {
+		if !backoff.Sleep(ctx, min(remaining, minLimitPause)) {
+			return false
+		}
+		if now, _ := hostUsage(); int64(now-before) > memoryLimit*reportSocketPercent/100 {
+			break
+		}
+	}
+	return true
 }
 
 // limitOnce is one round of enforceLimits. It lists the Server's sockets, and applies the limits on buffer memory,
