@@ -36,6 +36,9 @@ const (
 	minStepInterval, maxStepInterval = 100 * time.Millisecond, time.Second
 	// connectTimeout is how long a starting proxy waits for interrupted tunnels.
 	connectTimeout = 20 * time.Second
+	// secondConnectorTimeout is how long it waits for both connectors of a tenant, because Envoy reuses connections
+	// through either. It allows for a repeated handshake.
+	secondConnectorTimeout = 10 * time.Second
 	// reportDelay is how long its reports wait, so that a restart does not rewrite those of all tenants.
 	reportDelay = 3 * time.Second
 	// A lost connector is reported at once. After recoveryBurst recoveries, a tenant gets one per recoveryInterval.
@@ -387,8 +390,9 @@ func (c *Controller) isStartupOver() bool { return c.connectWaitOver && c.report
 // a timeout, because a tenant may never connect:
 //
 //   - Reports wait until all connectors answer, for at most reportDelay. Then c.reportWaitOver is set.
-//   - If the tunnels were interrupted, the proxy leaves addresses with its peers until a connector of their
-//     tenant answers, for at most connectTimeout. Then c.connectWaitOver is set.
+//   - If the tunnels were interrupted, the proxy leaves addresses with its peers until their tenant's
+//     connectors answer, for at most connectTimeout, or secondConnectorTimeout if one does. Then
+//     c.connectWaitOver is set.
 func (c *Controller) trackStartup() {
 	if c.isStartupOver() {
 		return
@@ -399,10 +403,13 @@ func (c *Controller) trackStartup() {
 	for _, t := range c.plan.tenants {
 		s := c.states[t.Namespace]
 		hasKeys := len(slices.Concat(t.Keys[:]...)) > 0
-		if hasKeys && !s.isConnected() {
+		hasAllKeys := len(t.Keys[0]) > 0 && len(t.Keys[1]) > 0
+		isIncomplete := slices.Contains(s.actual[:], false)
+		awaitsSecond := hasAllKeys && isIncomplete && time.Since(c.started) < secondConnectorTimeout
+		if hasKeys && !s.isConnected() || awaitsSecond {
 			connecting = append(connecting, lb.TenantID(t.Namespace))
 		}
-		if hasKeys && slices.Contains(s.actual[:], false) {
+		if hasKeys && isIncomplete {
 			allAnswer = false
 		}
 	}

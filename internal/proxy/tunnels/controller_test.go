@@ -25,12 +25,14 @@ const lifetime = time.Minute
 
 // host is a Server, and records the calls of a Controller.
 type host struct {
-	mu         sync.Mutex
-	config     tunnel.ServerConfig
-	err        error
-	connected  bool
-	rechecks   int
-	connecting []lb.TenantID
+	mu        sync.Mutex
+	config    tunnel.ServerConfig
+	err       error
+	connected bool
+	// lacksSecond applies while connected is true.
+	lacksSecond bool
+	rechecks    int
+	connecting  []lb.TenantID
 }
 
 func (h *host) do(f func()) {
@@ -58,6 +60,9 @@ func (h *host) Limited() map[netip.AddrPort]bool { return nil }
 func (h *host) Unreachable() map[string][]int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.connected && h.lacksSecond {
+		return map[string][]int{"shop": {1}}
+	}
 	if h.connected {
 		return nil
 	}
@@ -209,6 +214,25 @@ func TestStartWaitsForTunnels(t *testing.T) {
 				t.Errorf("got %d rechecks and a wait for %v, want 1 and none", f.host.rechecks, f.host.connecting)
 			}
 		})
+	})
+}
+
+func TestStartWaitsSomeTimeForSecondConnector(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		second := v1alpha1.TunnelConnector{Ordinal: 1, Keys: v1alpha1.TunnelKeys{Current: tunnel.Key{2}.String()}}
+		f.tenant.Status.Tunnel.Connectors = append(f.tenant.Status.Tunnel.Connectors, second)
+		f.sync()
+
+		f.host.do(func() { f.host.lacksSecond = true })
+		f.setConnected(true)
+		if f.Settled() {
+			t.Error("the proxy takes its addresses back while a connector is still reconnecting")
+		}
+
+		advance(secondConnectorTimeout / 2)
+		if !f.Settled() {
+			t.Error("a connector that is down keeps the proxy waiting")
+		}
 	})
 }
 
