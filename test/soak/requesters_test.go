@@ -340,7 +340,9 @@ func (w *world) recordFailureLocked(x *requester, began time.Time, err error) {
 		w.noteLocked("%s: %s", x, details)
 	}
 	w.tally.failed++
-	hadConnection := x.keepsAlive && x.streak > 0
+	// Proxies that lose each other can take an address from each other at any time, which breaks running requests.
+	isSplit := slices.ContainsFunc(w.faults, func(f Fault) bool { return f.separates(Proxy, Proxy) })
+	hadConnection := x.streak > 0 && (x.keepsAlive || isSplit)
 	x.streak = 0
 
 	t := w.trafficOf(x)
