@@ -101,7 +101,7 @@ func (s *silence) cutOffFrom(now time.Time) map[netip.Addr]bool {
 
 // sample returns up to retestCount targets that nothing has tried for retestInterval. The order of the map
 // varies the choice. It adds those of published that were never tried, because a connector that is cut off gets
-// no connections, and would otherwise be judged forever by a few Pods that are down.
+// no connections. A few Pods that are down would otherwise keep it cut off.
 func (s *silence) sample(published []netip.AddrPort, now time.Time) (targets []netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
