@@ -30,7 +30,7 @@ func TestChecksAreBatched(t *testing.T) {
 			before[p.Address] = now
 			return nil
 		})
-		defer c.Close()
+		defer closeAndWait(c)
 		var probes []lb.Probe
 		for i := range numProbes {
 			probes = append(probes, lb.Probe{Check: check, Address: netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})})

@@ -80,8 +80,7 @@ func withChecker(t *testing.T, o Options, f func(t *testing.T, c *Checker, w *fa
 	synctest.Test(t, func(t *testing.T) {
 		w := &fakeNetwork{down: map[netip.Addr]bool{}, calls: map[lb.Probe]int{}}
 		c := newChecker(o, w.probe)
-		defer advance(2 * time.Minute) // Let running checks finish.
-		defer c.Close()
+		defer closeAndWait(c)
 		f(t, c, w)
 	})
 }
@@ -90,6 +89,13 @@ func (w *fakeNetwork) hang(a netip.Addr, hangs bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unresponsive = func(o netip.Addr) bool { return hangs && o == a }
+}
+
+// closeAndWait closes c and lets its running checks time out. Close does not wait for them, and
+// synctest fails a test that leaves a goroutine behind.
+func closeAndWait(c *Checker) {
+	c.Close()
+	advance(2 * time.Minute)
 }
 
 // advance moves the fake clock forward and waits for the work that became due.
@@ -350,8 +356,7 @@ func TestLocalErrorIsNotAFailedCheck(t *testing.T) {
 					}
 					return fmt.Errorf("connecting: %w", simplifyError(cause))
 				})
-				defer advance(time.Minute)
-				defer c.Close()
+				defer closeAndWait(c)
 				c.SetProbes(singleTenant(p1))
 				advance(time.Minute)
 				expectStatus(t, c, p1, lb.Healthy)

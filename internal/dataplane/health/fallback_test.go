@@ -109,8 +109,7 @@ func TestNodePortsDecideWhileHealthPortIsUnreachable(t *testing.T) {
 				w := &fakeCluster{node: test.states[0], peer: test.peer}
 				c := newChecker(Options{}, w.probe)
 				c.connect = w.respond
-				defer advance(time.Minute) // Running checks must end.
-				defer c.Close()
+				defer closeAndWait(c)
 				c.SetFallbacks("t", lb.Fallbacks{check: {&test.fallback}})
 				c.SetProbes(probesByTenant{"t": set(p1, p2)})
 
@@ -137,7 +136,7 @@ func TestRebootedNodeWaitsForItsRules(t *testing.T) {
 		w := &fakeCluster{node: fakeNode{refused, refused}}
 		c := newChecker(Options{}, w.probe)
 		c.connect = w.respond
-		defer c.Close()
+		defer closeAndWait(c)
 		c.SetFallbacks("t", lb.Fallbacks{check: {{Nodes: []netip.Addr{a1, a2}, TCPPorts: [][]uint16{{30080}}}}})
 		c.SetProbes(probesByTenant{"t": set(p1, p2)})
 		advance(time.Minute)
@@ -157,7 +156,7 @@ func TestCheckOnceAgreesOnNodeWithoutHealthPort(t *testing.T) {
 		w := &fakeCluster{node: fakeNode{health: fmt.Errorf("%w: %w", errConnecting, syscall.ECONNREFUSED)}}
 		c := newChecker(Options{}, w.probe)
 		c.connect = w.respond
-		defer c.Close()
+		defer closeAndWait(c)
 		c.SetFallbacks("t", lb.Fallbacks{check: {{Nodes: []netip.Addr{a1}, TCPPorts: [][]uint16{{30080}}}}})
 		c.SetProbes(probesByTenant{"t": set(p1)})
 		advance(time.Minute)
@@ -196,7 +195,7 @@ func TestOneNamespaceCannotRemoveANode(t *testing.T) {
 		c := newCheckerWithoutHealthPorts(func(to netip.AddrPort) bool {
 			return to.Port() == working || to.Addr() == a2 && to.Port() != check.Port
 		})
-		defer c.Close()
+		defer closeAndWait(c)
 		c.SetFallbacks("t", lb.Fallbacks{check: {{Nodes: []netip.Addr{a1, a2}, TCPPorts: [][]uint16{hostile, {working}}}}})
 		c.SetProbes(probesByTenant{"t": set(p1, p2)})
 
@@ -213,7 +212,7 @@ func TestFallbacksStayWithinTheRateLimit(t *testing.T) {
 			connections.Add(1)
 			return false
 		})
-		defer c.Close()
+		defer closeAndWait(c)
 		f := &lb.Fallback{Nodes: []netip.Addr{a1, a2}, TCPPorts: [][]uint16{{30001, 30002, 30003}}, OtherPort: 30053}
 		c.SetRateLimits(map[lb.TenantID]int{"t": limit})
 		c.SetFallbacks("t", lb.Fallbacks{check: {f}})

@@ -26,7 +26,7 @@ func movePod(t *testing.T, failure error, delay time.Duration, ready ...netip.Ad
 			}
 			return nil
 		})
-		defer c.Close()
+		defer closeAndWait(c)
 		c.SetProbes(singleTenant(p1, p2))
 		advance(time.Until(start))
 
@@ -87,7 +87,7 @@ func TestNodePortsDecideWhileEveryKubeProxyStalls(t *testing.T) {
 			return err
 		}
 		c := newChecker(Options{}, func(p lb.Probe) error { return result(&healthPorts, p.Address) })
-		defer c.Close()
+		defer closeAndWait(c)
 		c.connect = func(to netip.AddrPort, _ lb.Check) error { return result(&nodePorts, to.Addr()) }
 		expect := func(step string, first, second lb.HealthStatus) {
 			t.Helper()

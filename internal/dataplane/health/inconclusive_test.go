@@ -45,7 +45,7 @@ func TestAPIServerGetsTrafficOnlyWhenReady(t *testing.T) {
 				server, peer := lb.Probe{Check: lenient, Address: a1}, lb.Probe{Check: lenient, Address: a2}
 				cluster := &fakeCluster{node: fakeNode{health: test.answers[0]}, peer: fakeNode{health: test.peer}}
 				c := newChecker(Options{}, cluster.probe)
-				defer c.Close()
+				defer closeAndWait(c)
 				c.SetFallbacks("t", lb.Fallbacks{lenient: {{Nodes: both, NotReady: test.notReady}}})
 				c.SetProbes(probesByTenant{"t": set(server, peer)})
 
