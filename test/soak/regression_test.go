@@ -36,7 +36,7 @@ func TestSoakRegressions(t *testing.T) {
 	}{{
 		name:     "announced",
 		topology: Topology{Entry: ARP, Targets: Tunnel, Proxies: 2},
-		faults:   slices.Concat(cutOff(Proxy, Hub), cutOff(Proxy, Cluster), split, cutOff(Connector, Cluster)),
+		faults:   slices.Concat(cutOff(Proxy, Hub), cutOff(Proxy, Cluster), split, cutOff(Connector, Cluster), onBoth(Freeze, Connector)),
 	}, {
 		name:     "external",
 		topology: Topology{Entry: External, Targets: Pods, Proxies: 2},

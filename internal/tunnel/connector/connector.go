@@ -157,7 +157,7 @@ func (c *Connector) Configure(config tunnel.ConnectorConfig) error {
 	peers := c.setProxies(config.Proxies)
 	c.mu.Unlock()
 
-	c.targets.setBlock(config.Block)
+	c.targets.setBlock(config.Block, config.Lane)
 	if keyChanged {
 		c.link.pause(keyChangePause)
 	}

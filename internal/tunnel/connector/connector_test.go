@@ -14,7 +14,7 @@ import (
 )
 
 func publish(table *targets, address string) {
-	table.setBlock(netip.MustParsePrefix("240.1.0.0/16"))
+	table.setBlock(netip.MustParsePrefix("240.1.0.0/16"), 0)
 	table.set(tunnel.Targets{2: {Address: netip.MustParseAddr(address), TCP: []uint16{80}, UDP: []uint16{53}}})
 }
 

@@ -38,6 +38,7 @@ type destination struct {
 type targets struct {
 	mu      sync.RWMutex
 	block   netip.Prefix
+	lane    int
 	byIndex tunnel.Targets
 	// replaced is closed when byIndex changes.
 	replaced chan struct{}
@@ -45,10 +46,20 @@ type targets struct {
 
 func newTargets() *targets { return &targets{replaced: make(chan struct{})} }
 
-func (t *targets) setBlock(block netip.Prefix) {
+// setBlock sets the tenant's block of aliases, and this connector's lane in it.
+func (t *targets) setBlock(block netip.Prefix, lane int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.block = block
+	t.lane = lane
+}
+
+// isOnOwnLane reports whether alias is on this connector's lane. The packets of the other lane arrive only
+// while its connector is dead.
+func (t *targets) isOnOwnLane(alias netip.Addr) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return tunneladdr.LaneOf(alias) == t.lane
 }
 
 func (t *targets) set(byIndex tunnel.Targets) {
@@ -61,7 +72,7 @@ func (t *targets) set(byIndex tunnel.Targets) {
 
 // find translates the alias and port of an incoming packet to the real address to dial. It returns false unless the
 // agent has published that port and the address is safe to dial, so a proxy cannot reach anything else in the
-// cluster. It accepts aliases on both lanes, because a connector takes over the traffic of a dead one.
+// cluster. It accepts aliases on both lanes, because a connector takes over the UDP flows of a dead one.
 func (t *targets) find(protocol lb.Protocol, alias netip.AddrPort) (destination, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

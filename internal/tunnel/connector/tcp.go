@@ -136,7 +136,15 @@ func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortag
 // performs the handshakes with client and target in the order that gate.enter chooses, and starts a relay. An
 // unpublished target or a failed dial resets the client. If too many handshakes are pending, the SYN is dropped.
 func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
-	destination, ok := f.find(flowOf(request.ID()).alias)
+	alias := flowOf(request.ID()).alias
+	if !f.targets.isOnOwnLane(alias.Addr()) {
+		// This repeats a SYN from before the failover. If the connection were accepted, it would break when the
+		// other connector returns and gets the lane's packets again.
+		request.Complete(true)
+		return
+	}
+
+	destination, ok := f.find(alias)
 	if !ok {
 		f.metrics.unpublished.Inc()
 		request.Complete(true)
