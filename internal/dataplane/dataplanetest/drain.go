@@ -34,6 +34,23 @@ func drainScenarios() []scenario {
 			},
 		},
 		{
+			name: "DrainSharedAddress", description: "A drain ends on time, and closes no newer connection, if another target has the same address", targets: 1,
+			requires: func() []service { return []service{web(m(1))} },
+			run: func(w *testEnv, p *proxy) {
+				successor := m(1)
+				successor.UID = "successor"
+				s := web(draining(m(1)), successor)
+				s.pool.DrainTimeout = 300 * time.Millisecond
+				p.apply(web(m(1)))
+				p.apply(s)
+
+				c := w.dial(s.addr)
+				time.Sleep(3 * s.pool.DrainTimeout)
+				w.waitUntil("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.expectAlive("connection to the other target", c)
+			},
+		},
+		{
 			name: "DrainTimeout", description: "The target's or LoadBalancer's drain timeout closes only the draining connections", targets: 2,
 			requires: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *testEnv, p *proxy) {

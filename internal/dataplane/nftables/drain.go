@@ -227,7 +227,20 @@ func (d *drainTracker) update(model *tableModel, changes *lb.Changes, replaced r
 func (d *drainTracker) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
 	key := drainingTargetKey{t, m.Key.Address}
 	old := d.targets[key]
+	if m.New == nil {
+		d.flushes[flush{tag: t, address: m.Key.Address}] = 0
+	}
+
+	// Conntrack cannot tell the connections of two targets with the same address apart. While one of them
+	// serves, a drain of the other would never end, and its timeout would reset the connections of both.
+	var isListed, serves bool
+	if g != nil {
+		serves, isListed = g.addresses[m.Key.Address]
+	}
+
 	switch {
+	case serves:
+		delete(d.targets, key)
 	case m.New != nil && m.New.Draining:
 		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: m.New.DrainTimeout}
 		if old != nil && old.target == m.Key {
@@ -236,13 +249,8 @@ func (d *drainTracker) updateTargetDrain(now time.Time, tenant lb.TenantID, t ta
 		d.targets[key] = l
 	case m.New != nil:
 		delete(d.targets, key)
+	case isListed && old != nil: // The drain of another target covers the address.
 	default:
-		d.flushes[flush{tag: t, address: m.Key.Address}] = 0
-		if g != nil {
-			if _, ok := g.addresses[m.Key.Address]; ok { // Skip the drain, because another target in the group has the same address and conntrack cannot tell their connections apart.
-				return
-			}
-		}
 		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: lb.DrainUnset, removed: true}
 		if g != nil {
 			l.group = g.key.id

@@ -60,14 +60,14 @@ func (all *slotTableSet) planGroup(c lb.GroupChange) {
 	}
 	old := g.addresses
 	all.countServing(g, -1)
-	g.g, g.addresses = c.New, map[netip.Addr]struct{}{}
+	g.g, g.addresses = c.New, map[netip.Addr]bool{}
 	if c.New == nil {
 		g.g = &lb.Group{ID: c.ID}
 	}
 	all.countServing(g, 1)
 	for i := range g.g.Targets {
 		if a := g.g.Targets[i].Address; isUsable(a) {
-			g.addresses[a] = struct{}{}
+			g.addresses[a] = g.addresses[a] || !g.g.Targets[i].Draining
 		}
 	}
 	for a := range g.addresses {
@@ -86,7 +86,7 @@ func (all *slotTableSet) planGroup(c lb.GroupChange) {
 }
 
 func newGroup(key groupKey) *group {
-	return &group{key: key, tag: key.tag(), g: &lb.Group{ID: key.id}, addresses: map[netip.Addr]struct{}{}, slotTables: map[*slotTable]struct{}{}}
+	return &group{key: key, tag: key.tag(), g: &lb.Group{ID: key.id}, addresses: map[netip.Addr]bool{}, slotTables: map[*slotTable]struct{}{}}
 }
 
 // dropGroup deletes g if it has no targets and no pool refers to it.

@@ -33,10 +33,11 @@ func digest(parts ...string) string {
 }
 
 type group struct {
-	key        groupKey
-	tag        tag
-	g          *lb.Group
-	addresses  map[netip.Addr]struct{}
+	key groupKey
+	tag tag
+	g   *lb.Group
+	// addresses holds those of all targets. The value is false if only draining targets have the address.
+	addresses  map[netip.Addr]bool
 	slotTables map[*slotTable]struct{}
 }
 
