@@ -98,8 +98,9 @@ spec:
                   without being written to the LoadBalancer's spec.
                 properties:
                   drainTimeout:
-                    description: drainTimeout is how long connections to a removed
-                      target stay open. Defaults to 5m.
+                    description: |-
+                      drainTimeout is how long connections to a removed target stay open. Defaults to 5m, or to 70s for
+                      a control plane that proxies serve.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:

@@ -52,7 +52,8 @@ func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update
 	if base != l.layer4.base {
 		l.health.presume(l.layer4.applied, base)
 	}
-	plan := l.layer4.plan(base, l.health.current())
+	results := l.health.current()
+	plan := l.layer4.plan(base, results, l.disconnector.update(base, results, time.Now()))
 	update.State.PresumesHealth = len(l.health.presumed) > 0
 
 	if plan.needsInstall {

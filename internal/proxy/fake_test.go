@@ -17,6 +17,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
@@ -190,6 +191,8 @@ func (c *fakeChecker) SetFallbacks(_ lb.TenantID, fallbacks lb.Fallbacks) {
 	defer c.mu.Unlock()
 	c.fallbacks = fallbacks
 }
+
+func (*fakeChecker) Detail(lb.Probe) (health.Detail, bool) { return health.Detail{}, false }
 
 func (*fakeChecker) SetRateLimits(map[lb.TenantID]int) {}
 

@@ -73,10 +73,11 @@ func (u *layer4Updater) needsApply(base *lb.Config) bool {
 	return base != u.base || u.failures > 0 || wake.Due(u.retry.at) || !u.foreign.Equal(u.withheld)
 }
 
-// plan compares base and its health check results with what the data planes have.
-func (u *layer4Updater) plan(base *lb.Config, health lb.Health) layer4Plan {
+// plan compares base, its health check results and its disconnected targets with what the data planes have.
+func (u *layer4Updater) plan(base *lb.Config, health lb.Health, disconnected map[lb.PoolTarget]bool) layer4Plan {
 	next := *base
 	next.Health = health
+	next.Disconnected = disconnected
 
 	p := layer4Plan{
 		base:      base,

@@ -22,7 +22,7 @@ func TestLayer4UpdaterShortensBackoffForChangedConfig(t *testing.T) {
 		broken, repaired := &lb.Config{}, &lb.Config{}
 
 		for range 3 {
-			_, err := u.install(t.Context(), u.plan(broken, nil))
+			_, err := u.install(t.Context(), u.plan(broken, nil, nil))
 			if err == nil {
 				t.Fatal("the data plane did not fail")
 			}
@@ -38,7 +38,7 @@ func TestLayer4UpdaterShortensBackoffForChangedConfig(t *testing.T) {
 		}
 
 		dp.fail(0)
-		plan := u.plan(repaired, nil)
+		plan := u.plan(repaired, nil, nil)
 		rejected, err := u.install(t.Context(), plan)
 		if err != nil {
 			t.Fatal(err)

@@ -67,6 +67,8 @@ type loop struct {
 	unconfirmed *httpChanges
 	queue       *publishQueue
 
+	disconnector *disconnector
+
 	// state describes layer4.applied, without the results of the HTTP data plane.
 	state *report.State
 	// observeDirty is true if state.Observation may be outdated.
@@ -106,6 +108,8 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint) *loop {
 		http:        newHTTPUpdater(o),
 		unconfirmed: newHTTPChanges(),
 		queue:       newPublishQueue(),
+
+		disconnector: newDisconnector(o.Checker, o.Logger, o.Metrics),
 	}
 
 	var saved watch.Objects
@@ -218,9 +222,11 @@ func (l *loop) do(ctx context.Context, f func()) bool {
 	}
 }
 
-// due returns the time of the next scheduled reconcile: the initial sync deadline or the next
-// retry, whichever is earlier.
-func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.layer4.retry.at) }
+// due returns the time of the next scheduled reconcile: the initial sync deadline, the next retry,
+// or the next look at failed API servers.
+func (l *loop) due() time.Time {
+	return wake.Earlier(wake.Earlier(l.syncDeadline, l.layer4.retry.at), l.disconnector.due)
+}
 
 // reconcile applies all pending changes and publishes the result. It does not wait for the HTTP data
 // plane.
@@ -228,6 +234,9 @@ func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source = max(l.source, sourceCheckpoint)
 		l.syncDeadline = time.Time{}
+	}
+	if l.disconnector.poll(l.layer4.applied, time.Now()) {
+		l.health.dirty = true
 	}
 
 	// Read the Proxy before processInbox checks for a hub restore. Otherwise, an undetected restore

@@ -20,6 +20,8 @@ type Metrics struct {
 	size      *prometheus.GaugeVec
 	retained  *prometheus.GaugeVec
 	reporter  *report.Metrics
+
+	disconnections *prometheus.CounterVec
 }
 
 // NewMetrics creates the metrics and registers them with r.
@@ -48,9 +50,13 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "fairlead_proxy_retained_objects",
 			Help: "Number of LoadBalancers and TargetGroups that the proxy still uses although they are missing from the hub.",
 		}, []string{"tenant"}),
+		disconnections: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_proxy_target_disconnections_total",
+			Help: "Number of times that the proxy reset the connections of a port to a failed API server, by cause: unreachable, unhealthy.",
+		}, []string{"cause"}),
 		reporter: report.NewMetrics(r, short),
 	}
-	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size, m.retained)
+	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size, m.retained, m.disconnections)
 	return m
 }
 

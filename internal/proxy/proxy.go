@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/control"
@@ -72,6 +73,8 @@ type Checker interface {
 	Hint(check lb.Check, ready, others []netip.Addr)
 	// Statuses returns an immutable snapshot of the health check results.
 	Statuses() lb.Health
+	// Detail returns the state of a probe, or false if the probe does not run.
+	Detail(lb.Probe) (health.Detail, bool)
 	// Changed is signaled when the result of Statuses changes.
 	Changed() <-chan struct{}
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
@@ -32,6 +33,8 @@ func (hostChecker) SetRateLimits(map[lb.TenantID]int)         {}
 func (hostChecker) Slowed() map[lb.TenantID]map[lb.Check]bool { return nil }
 func (hostChecker) SetFallbacks(lb.TenantID, lb.Fallbacks)    {}
 func (hostChecker) Hint(lb.Check, []netip.Addr, []netip.Addr) {}
+
+func (hostChecker) Detail(lb.Probe) (health.Detail, bool) { return health.Detail{}, false }
 
 func (c hostChecker) SetProbes(byTenant map[lb.TenantID]map[lb.Probe]struct{}) {
 	all := map[lb.Probe]struct{}{}

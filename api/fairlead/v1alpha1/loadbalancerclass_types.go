@@ -113,7 +113,8 @@ type ClassHooksOnly struct {
 // ClassDefaults holds default values for fields that a LoadBalancer omits. The defaults apply
 // without being written to the LoadBalancer's spec.
 type ClassDefaults struct {
-	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m.
+	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m, or to 70s for
+	// a control plane that proxies serve.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string

@@ -68,6 +68,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 		}
 	}
 	d.abortForbidden(next, &changes)
+	d.abortDisconnected(changes.Disconnected)
 	d.pruneGroups()
 	d.hostAddresses.prune()
 	d.configured.Store(true)

@@ -40,6 +40,24 @@ func (d *Dataplane) abortForbidden(next *lb.Config, changes *lb.Changes) {
 	}
 }
 
+// abortDisconnected ends the sessions of the targets that were added to Config.Disconnected. Other pools of
+// the same group keep their sessions, because they can have another health check.
+func (d *Dataplane) abortDisconnected(changes []lb.DisconnectionChange) {
+	for _, c := range changes {
+		p := d.pools[poolKey{c.Target.Tenant, c.Target.Pool}]
+		if !c.Added || p == nil {
+			continue
+		}
+
+		usesPool := func(s session) bool { return s.frontend().config.Load().pool == p }
+		for key, m := range p.config.Load().table.group.targets {
+			if key.Address == c.Target.Address {
+				m.sessions.abortIf(&m.mu, usesPool)
+			}
+		}
+	}
+}
+
 // RestrictDraining ends the draining sessions of the given frontends that their source ranges exclude.
 // It is for frontends that have moved to another data plane.
 func (d *Dataplane) RestrictDraining(frontends map[lb.FrontendID]*lb.Frontend) {

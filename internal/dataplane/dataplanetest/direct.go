@@ -31,6 +31,9 @@ func directScenarios() []scenario {
 		newScenario("DirectAccess", "Direct forwarding follows source ranges, affinity and permissions", testDirectAccess),
 		newScenario("DirectLargePackets", "Path MTU discovery and fragments work with direct forwarding", testDirectLargePackets),
 		newScenario("DirectDrain", "Direct connections survive changes of the targets, and drains count them", testDirectDrain),
+		newScenario("DirectDisconnectedTarget", "Direct connections to a failed API server end with their next packet", func(w *testEnv, p *proxy) {
+			disconnectTarget(w, p, directly(web(m(1), m(2))))
+		}),
 		newScenario("DirectFailover", "Direct connections survive a restart, and the death of the proxy's host", testDirectFailover),
 		newScenario("DirectOnNodes", "Proxies that are also nodes forward each packet once", testDirectOnNodes),
 		newScenario("DirectProbe", "Nodes that cannot answer clients directly are reported", testDirectProbe),

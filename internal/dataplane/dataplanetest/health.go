@@ -1,7 +1,9 @@
 package dataplanetest
 
 import (
+	"errors"
 	"net/http"
+	"syscall"
 	"time"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -28,6 +30,40 @@ func flappingServices() []service {
 		out[i].pool.Check, out[i].group = quickTCP, "nodes"
 	}
 	return out
+}
+
+// disconnectTarget serves s, and makes its target 1 first Unhealthy and then disconnected. It checks that only
+// the second step ends a connection, and only that of s. It returns an idle connection that must end too.
+func disconnectTarget(w *testEnv, p *proxy, s service) (idle *conn) {
+	s.pool.Check, s.group = quickTCP, "servers"
+	sibling := s
+	sibling.name, sibling.addr = "sibling", vip(2, 80)
+	apply := func(status lb.HealthStatus, disconnected bool) {
+		config := buildConfig(s, sibling)
+		config.Health = lb.Health{quickTCP: {m(1).Address: status, m(2).Address: lb.Healthy}}
+		if disconnected {
+			s.setDefaults()
+			config.Disconnected = map[lb.PoolTarget]bool{{Tenant: shop, Pool: s.pool.ID, Address: m(1).Address}: true}
+		}
+		p.applyConfig(config)
+	}
+
+	apply(lb.Healthy, false)
+	busy, idle := w.dialTarget(s.addr, 1), w.dialTarget(s.addr, 1)
+	ofHealthyTarget, ofSibling := w.dialTarget(s.addr, 2), w.dialTarget(sibling.addr, 1)
+
+	apply(lb.Unhealthy, false)
+	time.Sleep(time.Second)
+	w.expectAlive("connection to an unhealthy target", busy, idle)
+
+	apply(lb.Unhealthy, true)
+	w.waitClosed("the connection to the disconnected target ends", busy)
+	w.expectAlive("connection to a healthy target", ofHealthyTarget)
+	w.expectAlive("connection of another load balancer to the same target", ofSibling)
+
+	apply(lb.Healthy, false)
+	w.expectAlive("connection to the recovered target", w.dialTarget(s.addr, 1))
+	return idle
 }
 
 // healthScenarios returns the conformance tests for how a data plane avoids targets that crash, hang or become
@@ -88,6 +124,17 @@ func healthScenarios() []scenario {
 				w.waitForTargets(vip(1, 80), 2, 3)
 				w.targets[1].reconnect()
 				w.waitForTargets(vip(1, 80), 1, 2, 3)
+			},
+		},
+		{
+			name: "DisconnectedTarget", description: "The connections to a failed API server are reset, including idle ones", targets: 2,
+			requires: func() []service { return []service{checkedService(quickTCP)} },
+			run: func(w *testEnv, p *proxy) {
+				idle := disconnectTarget(w, p, web(m(1), m(2)))
+				idle.SetDeadline(time.Now().Add(waitTimeout))
+				if _, err := idle.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+					w.Errorf("reading from the idle connection: %v, want a reset", err)
+				}
 			},
 		},
 		{

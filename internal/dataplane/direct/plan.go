@@ -57,6 +57,11 @@ func (f *Forwarder) plan(changes *lb.Changes, now time.Time) {
 			}
 		}
 	}
+	for _, c := range changes.Disconnected {
+		for _, cache := range f.cachesOf(c.Target.Tenant) {
+			cache.scanBy(now)
+		}
+	}
 	f.planTenantSettings(changes, now)
 }
 

@@ -203,8 +203,8 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 }
 
 // checkFlow decides whether a flow from a frontend to a node may continue. front and n are nil if they no
-// longer exist. A flow ends if its node is unreachable, the tenant's permissions forbid it, or its drain has
-// timed out. A UDP flow also ends if its target was removed, or has failed and has no slot left.
+// longer exist. A flow ends if its node is unreachable or disconnected, the tenant's permissions forbid it, or
+// its drain has timed out. A UDP flow also ends if its target was removed, or has failed and has no slot left.
 //
 // d is the drain that waits for the flow, if any.
 func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
@@ -217,6 +217,10 @@ func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time)
 	}
 	if d := front.closed; d != nil {
 		return d, permission.AllowsTarget(n.address) && !d.hasExpired(0, now)
+	}
+
+	if f.config.IsDisconnected(front.Frontend, n.address) {
+		return nil, false
 	}
 
 	p := front.profile

@@ -55,6 +55,9 @@ type Detail struct {
 	Checked time.Time
 	// Err is the error of the last check. It is nil if that check passed or none has finished.
 	Err error
+	// UnreachableSince is the end of the first of the latest checks whose TCP handshake got no answer. It is
+	// zero if the target accepted or refused the last check's connection.
+	UnreachableSince time.Time
 }
 
 // Checker runs a set of probes periodically. It is safe for concurrent use.
@@ -383,6 +386,11 @@ func (c *Checker) recordResult(s *state, err error, now time.Time) {
 		s.passed, s.failed = s.passed+1, 0
 	} else {
 		s.passed, s.failed = 0, s.failed+1
+	}
+	if isResponse(err) {
+		s.UnreachableSince = time.Time{}
+	} else if s.UnreachableSince.IsZero() {
+		s.UnreachableSince = now
 	}
 	s.handingOver = c.awaitsSuccessor(s, now)
 	c.setStatus(s, s.nextStatus(now), now)

@@ -23,10 +23,15 @@ func emptySplit() *split {
 // that have changed. If no frontend needs user space, the kernel's part is next itself.
 func (s *split) update(next *lb.Config, changes *lb.Changes) *split {
 	out := &split{
-		whole:     next,
-		kernel:    next,
-		userSpace: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}, Health: next.Health, Permissions: next.Permissions},
-		assigned:  map[lb.TenantID][]netip.Addr{},
+		whole:  next,
+		kernel: next,
+		userSpace: &lb.Config{
+			Tenants:      map[lb.TenantID]*lb.Snapshot{},
+			Health:       next.Health,
+			Disconnected: next.Disconnected,
+			Permissions:  next.Permissions,
+		},
+		assigned: map[lb.TenantID][]netip.Addr{},
 	}
 
 	inKernel := map[lb.TenantID]*lb.Snapshot{}

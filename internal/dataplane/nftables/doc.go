@@ -95,7 +95,8 @@
 // a target fails, the scan therefore deletes its UDP flows and unanswered handshakes, and marks its other
 // TCP entries. A SYN replaces a marked entry that is closed. If the entry looks open, the rules drop the
 // SYN, and the scan deletes the entry before the client retransmits. A drain marks only the entries that a
-// reset has closed, because it waits for the open ones.
+// reset has closed, because it waits for the open ones. The connections of a target in Config.Disconnected
+// are reset, as after a drain timeout.
 //
 // # SYN floods
 //

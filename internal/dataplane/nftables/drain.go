@@ -216,6 +216,7 @@ func (d *drainTracker) update(model *tableModel, changes *lb.Changes, replaced r
 		d.cancelRouteDrain(s)
 	}
 	d.flushUnhealthy(model.slotTables, changes, replaced)
+	d.flushDisconnected(model.config, changes.Disconnected)
 	d.flushChangedRoutes(replaced)
 	d.publish(model)
 	d.requestScan()
@@ -354,6 +355,17 @@ func (d *drainTracker) flushUnhealthy(tables *slotTableSet, changes *lb.Changes,
 			if _, ok := s.group.addresses[c.Probe.Address]; ok {
 				flushIfUnhealthy(s, c.Probe.Address)
 			}
+		}
+	}
+}
+
+// flushDisconnected schedules a conntrack scan for each target that was added to Config.Disconnected. The scan
+// resets the target's connections.
+func (d *drainTracker) flushDisconnected(config *lb.Config, changes []lb.DisconnectionChange) {
+	for _, c := range changes {
+		if c.Added {
+			pool := config.Tenants[c.Target.Tenant].Pools[c.Target.Pool]
+			d.flushes[flush{tag: groupKey{c.Target.Tenant, pool.Group}.tag()}] = 0
 		}
 	}
 }

@@ -150,7 +150,8 @@ func (s *scan) visit(f *flow) {
 		return
 	}
 	dead := (c != nil || l != nil) && s.silence.isDead(f, time.Now())
-	if dead || !s.model.stale && s.model.isForbidden(f, sp, c, l) {
+	mustEnd := !s.model.stale && (s.model.isForbidden(f, sp, c, l) || s.model.isDisconnected(f))
+	if dead || mustEnd {
 		s.queue.toTerminate = append(s.queue.toTerminate, f.clone())
 	}
 	if c != nil {

@@ -101,3 +101,13 @@ func (m *tableModel) isForbidden(f *flow, sp *slotTable, c *drainingRoute, l *dr
 	// If kube-proxy translated the connection, f.target may be a Pod instead of the target.
 	return (l != nil || f.mark&markDelegated == 0) && !p.AllowsTarget(f.target.Addr())
 }
+
+// isDisconnected reports whether connection f leads to a target in Config.Disconnected.
+func (m *tableModel) isDisconnected(f *flow) bool {
+	s := m.sockets[f.socket()]
+	if s == nil || m.config == nil {
+		return false
+	}
+	front := m.frontends[s.frontend()]
+	return front != nil && m.config.IsDisconnected(front.f, f.target.Addr())
+}

@@ -15,6 +15,8 @@ type Changes struct {
 	Health      []HealthChange
 	Permissions []PermissionChange
 	Limits      []LimitsChange
+	// Disconnected lists the targets that were added to Config.Disconnected, or removed from it.
+	Disconnected []DisconnectionChange
 	// HTTPFrontends and Routes concern only the layer 7 data plane. Routes lists the tenants whose
 	// Routes changed.
 	HTTPFrontends []FrontendChange
@@ -23,7 +25,10 @@ type Changes struct {
 
 // Empty reports whether there are no changes.
 func (c *Changes) Empty() bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Permissions)+len(c.Limits)+len(c.HTTPFrontends)+len(c.Routes) == 0
+	layer4 := len(c.Listeners) + len(c.Frontends) + len(c.Pools) + len(c.Groups)
+	health := len(c.Health) + len(c.Disconnected)
+	tenants := len(c.Permissions) + len(c.Limits)
+	return layer4+health+tenants+len(c.HTTPFrontends)+len(c.Routes) == 0
 }
 
 // String returns the number of changes of each kind, or "" if there are none.
@@ -35,7 +40,7 @@ func (c *Changes) String() string {
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
 		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"}, {len(c.Permissions), "permissions"}, {len(c.Limits), "tenant limits"},
-		{len(c.HTTPFrontends), "HTTP frontends"}, {len(c.Routes), "route tables"},
+		{len(c.HTTPFrontends), "HTTP frontends"}, {len(c.Routes), "route tables"}, {len(c.Disconnected), "disconnected targets"},
 	} {
 		if part.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.n, part.kind))
@@ -93,4 +98,10 @@ type PermissionChange struct {
 type HealthChange struct {
 	Probe    Probe
 	Old, New HealthStatus
+}
+
+// DisconnectionChange describes a target that was added to Config.Disconnected, or removed from it.
+type DisconnectionChange struct {
+	Target PoolTarget
+	Added  bool
 }

@@ -210,6 +210,16 @@ type Pool struct {
 	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
 	// no limit.
 	DrainTimeout time.Duration
+	// DisconnectFailed lets the proxy list failed targets in Config.Disconnected. Otherwise, an Unhealthy
+	// target keeps its TCP connections. Data planes ignore the field.
+	DisconnectFailed bool `json:",omitempty"`
+}
+
+// PoolTarget identifies the connections of one Pool to one target address. It is comparable.
+type PoolTarget struct {
+	Tenant  TenantID
+	Pool    PoolID
+	Address netip.Addr
 }
 
 // FrontendID identifies a Frontend. It is comparable.
@@ -418,8 +428,21 @@ type Config struct {
 	// socket copies the slice, which pointers keep small.
 	Listeners []*Listener
 	Health    Health
+	// Disconnected holds the targets whose open connections a layer 4 data plane must reset, including idle
+	// ones. Each is Unhealthy, and gets no new connections from its Pool.
+	Disconnected map[PoolTarget]bool
 	// Permissions also covers tenants without a Snapshot, whose connections may still be draining.
 	Permissions map[TenantID]*Permission
+}
+
+// IsDisconnected reports whether the open connections of f to a target address must be reset.
+func (c *Config) IsDisconnected(f *Frontend, target netip.Addr) bool {
+	if len(c.Disconnected) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(f.Shares(), func(s Share) bool {
+		return c.Disconnected[PoolTarget{Tenant: f.ID.Tenant, Pool: s.Backend.Pool, Address: target}]
+	})
 }
 
 // HealthWithUnhealthy returns a Health in which exactly the given probes are Unhealthy.

@@ -50,7 +50,32 @@ func Diff(old, next *Config) Changes {
 	})
 	slices.SortFunc(c.Permissions, func(a, b PermissionChange) int { return cmp.Compare(a.Tenant, b.Tenant) })
 	c.Health = diffHealth(old.Health, next.Health)
+	c.Disconnected = diffDisconnected(old.Disconnected, next.Disconnected)
 	return c
+}
+
+// diffDisconnected returns the targets that are in only one of two sets, sorted by tenant, pool and address.
+func diffDisconnected(old, next map[PoolTarget]bool) []DisconnectionChange {
+	var out []DisconnectionChange
+	for target := range next {
+		if !old[target] {
+			out = append(out, DisconnectionChange{Target: target, Added: true})
+		}
+	}
+	for target := range old {
+		if !next[target] {
+			out = append(out, DisconnectionChange{Target: target})
+		}
+	}
+
+	slices.SortFunc(out, func(a, b DisconnectionChange) int {
+		return cmp.Or(
+			cmp.Compare(a.Target.Tenant, b.Target.Tenant),
+			cmp.Compare(a.Target.Pool, b.Target.Pool),
+			a.Target.Address.Compare(b.Target.Address),
+		)
+	})
+	return out
 }
 
 // addSnapshot appends the differences between two Snapshots of one tenant to c. Either can be nil.
@@ -271,6 +296,17 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 		next.Listeners = slices.Clone(old.Listeners)
 		next.Health = cloneHealth(old.Health)
 		next.Permissions = maps.Clone(old.Permissions)
+		next.Disconnected = maps.Clone(old.Disconnected)
+	}
+	for _, ch := range c.Disconnected {
+		if !ch.Added {
+			delete(next.Disconnected, ch.Target)
+			continue
+		}
+		if next.Disconnected == nil {
+			next.Disconnected = map[PoolTarget]bool{}
+		}
+		next.Disconnected[ch.Target] = true
 	}
 	for _, ch := range c.Permissions {
 		if next.Permissions == nil {

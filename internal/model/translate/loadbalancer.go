@@ -14,8 +14,13 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// defaultDrainTimeout applies if neither the LoadBalancer nor its class sets a drain timeout.
-const defaultDrainTimeout = 5 * time.Minute
+// These apply if neither the LoadBalancer nor its class sets a drain timeout.
+const (
+	defaultDrainTimeout = 5 * time.Minute
+	// controlPlaneDrainTimeout is the default for control planes that proxies serve. Kubelets never close their
+	// connections, so every drain takes this long. It exceeds kube-apiserver's default --request-timeout of 60s.
+	controlPlaneDrainTimeout = 70 * time.Second
+)
 
 // inputs holds everything that the translation of one LoadBalancer depends on.
 type inputs struct {
@@ -190,7 +195,11 @@ func AnnounceMode(class *v1alpha1.LoadBalancerClass) lb.AnnounceMode {
 // DrainTimeout returns how long connections to a draining target may stay open. Zero means no
 // limit.
 func DrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) time.Duration {
-	return firstDuration(defaultDrainTimeout, l.Spec.DrainTimeout, defaultsOf(class).DrainTimeout)
+	fallback := defaultDrainTimeout
+	if l.Spec.Role == clusterv1.RoleControlPlane && class != nil && class.Spec.Proxy != nil {
+		fallback = controlPlaneDrainTimeout
+	}
+	return firstDuration(fallback, l.Spec.DrainTimeout, defaultsOf(class).DrainTimeout)
 }
 
 // defaultsOf returns class.Spec.Defaults, or the zero value if the class or its defaults are nil.
@@ -210,6 +219,8 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
 		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal() && !tenancy.IsTunnelEntry(l),
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
+		// Clients of an API server hold one connection, and never reconnect while the server answers their pings.
+		DisconnectFailed: l.Spec.Role == clusterv1.RoleControlPlane,
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {
 		out.Hash = lb.HashClientIP
