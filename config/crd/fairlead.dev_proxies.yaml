@@ -293,6 +293,16 @@ spec:
                     maxItems: 256
                     type: array
                     x-kubernetes-list-type: atomic
+                  uniqueAddresses:
+                    description: |-
+                      uniqueAddresses lists the addresses of control plane LoadBalancers that were probed with ARP or NDP,
+                      and for which no other host answers. Addresses beyond the limit are omitted.
+                    items:
+                      maxLength: 45
+                      type: string
+                    maxItems: 4096
+                    type: array
+                    x-kubernetes-list-type: atomic
                   yieldedAddresses:
                     description: |-
                       yieldedAddresses lists the addresses that this proxy leaves to other proxies that serve them better.

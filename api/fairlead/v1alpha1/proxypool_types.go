@@ -259,6 +259,13 @@ type ProxyAnnouncement struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	ForeignAddresses []string `json:"foreignAddresses,omitempty"`
+	// uniqueAddresses lists the addresses of control plane LoadBalancers that were probed with ARP or NDP,
+	// and for which no other host answers. Addresses beyond the limit are omitted.
+	// +optional
+	// +kubebuilder:validation:MaxItems=4096
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	UniqueAddresses []string `json:"uniqueAddresses,omitempty"`
 	// links lists the host's address in each of its subnets, including those that the proxy does not use.
 	// Pools with spec.ranges do not allocate these addresses.
 	// +optional
@@ -288,6 +295,7 @@ type HostLink struct {
 const (
 	MaxYieldedAddresses = 1000
 	MaxForeignAddresses = 1000
+	MaxUniqueAddresses  = 4096
 	MaxHostLinks        = 256
 )
 

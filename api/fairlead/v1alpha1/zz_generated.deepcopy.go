@@ -2160,6 +2160,11 @@ func (in *ProxyAnnouncement) DeepCopyInto(out *ProxyAnnouncement) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.UniqueAddresses != nil {
+		in, out := &in.UniqueAddresses, &out.UniqueAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Links != nil {
 		in, out := &in.Links, &out.Links
 		*out = make([]HostLink, len(*in))

@@ -287,6 +287,9 @@ type Frontend struct {
 	// TunnelEntry is true if the targets are the WireGuard ports of proxies. Such flows never end, and
 	// continue on another proxy, so a proxy that shuts down does not wait for them.
 	TunnelEntry bool
+	// ControlPlane is true if the LoadBalancer has that role. The proxy then reports whether the address is
+	// unique on its subnet. Data planes ignore the field.
+	ControlPlane bool
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
 	AssignAddress bool

@@ -12,7 +12,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 		f.ClientUnknown == o.ClientUnknown && f.TunnelEntry == o.TunnelEntry &&
 		f.ProxyProtocol == o.ProxyProtocol && f.Forwarding == o.Forwarding && f.TrustedProxies.Equal(o.TrustedProxies) &&
 		f.AllowUnderscoresInHeaders == o.AllowUnderscoresInHeaders && f.NeedsSockets == o.NeedsSockets &&
-		f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources) &&
+		f.ControlPlane == o.ControlPlane && f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources) &&
 		slices.Equal(f.External, o.External)
 }
 

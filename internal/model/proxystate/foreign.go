@@ -1,6 +1,7 @@
 package proxystate
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -40,6 +41,18 @@ func ForeignAddresses(pool []*Proxy) sets.Set[netip.Addr] {
 		}
 	}
 	return foreign
+}
+
+// UniqueAddresses returns the addresses of control planes for which a serving proxy of a pool has found no other
+// host. One proxy is enough, because its probes reach the whole subnet.
+func UniqueAddresses(pool []*Proxy) sets.Set[netip.Addr] {
+	unique := sets.New[netip.Addr]()
+	for _, p := range pool {
+		if p.Serving() {
+			maps.Copy(unique, p.Unique)
+		}
+	}
+	return unique
 }
 
 func (p *Proxy) confirmsForeign(a netip.Addr) bool {

@@ -83,9 +83,11 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v.Impaired = verdict.FromStatus(p.Status.ImpairedAddresses)
 	v.ExternalTraffic = p.ExternalTraffic()
 	if a := p.Status.Announcement; a != nil {
+		v.Announces = true
 		v.Yielded = parseAddresses(a.YieldedAddresses)
 		v.Gateways = parseAddresses(a.Gateways)
 		v.Foreign = sets.New(parseAddresses(a.ForeignAddresses)...)
+		v.Unique = sets.New(parseAddresses(a.UniqueAddresses)...)
 		for _, l := range a.Links {
 			if address, err := netip.ParsePrefix(l.Address); err == nil {
 				v.Links = append(v.Links, address)

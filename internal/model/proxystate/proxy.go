@@ -16,6 +16,8 @@ type Proxy struct {
 	Name, Pool string
 	// Addresses are the IP addresses of the proxy's host.
 	Addresses []netip.Addr
+	// Announces is false if the proxy runs with --announce=false, or has not reported its status yet.
+	Announces bool
 	// Subnets lists where the proxy announces addresses.
 	Subnets []Subnet
 	// Yielded lists the addresses that the proxy leaves to the others.
@@ -26,6 +28,8 @@ type Proxy struct {
 	Gateways []netip.Addr
 	// Foreign holds the addresses that the proxy has never served because other hosts answer for them.
 	Foreign sets.Set[netip.Addr]
+	// Unique holds the addresses of control planes that the proxy has probed without finding another host.
+	Unique sets.Set[netip.Addr]
 	// InstanceID identifies the process that wrote the status.
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.

@@ -178,6 +178,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
 		Announce:      announce,
 		TunnelEntry:   tenancy.IsTunnelEntry(l),
+		ControlPlane:  l.Spec.Role == clusterv1.RoleControlPlane,
 	}
 }
 

@@ -269,3 +269,16 @@ func (d *duplicateDetector) describeForeign(status *Status) {
 	slices.Sort(list)
 	status.ForeignAddresses = list[:min(len(list), v1alpha1.MaxForeignAddresses)]
 }
+
+// uniqueControlPlaneAddresses returns the value of ProxyAnnouncement.UniqueAddresses. The manager waits for this
+// report before an address becomes a Cluster's endpoint.
+func uniqueControlPlaneAddresses(routes map[Route]*route) (list []string) {
+	for _, r := range routes {
+		if r.controlPlane > 0 && r.probe.state == unique {
+			list = append(list, r.Address.String())
+		}
+	}
+
+	slices.Sort(list)
+	return list[:min(len(list), v1alpha1.MaxUniqueAddresses)]
+}

@@ -17,6 +17,8 @@ type route struct {
 	frontends int
 	// assigned counts those that add the address to the host, and http those that serve Routes.
 	assigned, http int
+	// controlPlane counts those of control plane LoadBalancers.
+	controlPlane int
 	// since is the version of the configuration in which the route last got its first frontend.
 	since membership.Version
 	// subnet is where the route is announced and relayed. It is nil if there is none.
@@ -96,6 +98,9 @@ func (t *routeTable) addFrontend(f *lb.Frontend, version membership.Version) *ro
 	if f.Mode != "" {
 		r.http++
 	}
+	if f.ControlPlane {
+		r.controlPlane++
+	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends++
 	}
@@ -118,6 +123,9 @@ func (t *routeTable) removeFrontend(f *lb.Frontend) *route {
 	}
 	if f.Mode != "" {
 		r.http--
+	}
+	if f.ControlPlane {
+		r.controlPlane--
 	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends--

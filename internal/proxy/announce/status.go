@@ -107,9 +107,12 @@ func (c *Coordinator) computeStatus() *Status {
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
 		Superseded:  c.routes.isSuperseded(),
+
+		AwaitsConfirmation: c.awaitsConfirmation,
 	}
 	c.faults.describeYields(status, c.routes)
 	c.duplicates.describeForeign(status)
+	status.UniqueAddresses = uniqueControlPlaneAddresses(c.routes.all)
 	if status.Drained {
 		status.IncomingTraffic = c.arrivals.traffic()
 	}

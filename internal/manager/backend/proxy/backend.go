@@ -88,6 +88,7 @@ var (
 func New(o Options) *Backend {
 	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: newAnnouncements()}
 	b.neighbors.foreign = map[string]sets.Set[netip.Addr]{}
+	b.neighbors.unique = map[string]sets.Set[netip.Addr]{}
 	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
 	o.Tracker.Subscribe(b.proxiesChanged)
 	return b
@@ -108,7 +109,7 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	}
 	for pool := range c.Pools {
 		b.syncAnnouncers(pool)
-		b.syncForeign(pool)
+		b.syncProbeResults(pool)
 		for _, waits := range []*pending{b.pending, b.joining} {
 			for _, ref := range waits.changed(pool, b.Tracker.Pool(pool)) {
 				b.enqueue(ref)
@@ -170,6 +171,7 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	}
 	s := f.status()
 	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
+	f.requireProbes(&s, b.Tracker.Pool(f.pool))
 	if s.Programmed.OK {
 		s.Ignored = slices.Concat(b.skippedProxies(&f), s.Ignored)
 	}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
@@ -12,8 +13,10 @@ import (
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/model/translate"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -32,6 +35,8 @@ type neighbors struct {
 	// foreign holds the foreign addresses of each proxy pool. An address is foreign if it is allocated, but
 	// no proxy has served it because another host on the network answers for it. The sets are immutable.
 	foreign map[string]sets.Set[netip.Addr]
+	// unique holds the result of proxystate.UniqueAddresses for each proxy pool. The sets are immutable.
+	unique map[string]sets.Set[netip.Addr]
 }
 
 // syncOccupied tells the allocator not to allocate the addresses of the proxy hosts and their gateways.
@@ -45,19 +50,68 @@ func (b *Backend) syncOccupied() {
 	}
 }
 
-// syncForeign updates the foreign addresses of a proxy pool. It enqueues the LoadBalancers whose addresses
-// entered or left that set, so that their reconcile can decide on a replacement.
-func (b *Backend) syncForeign(pool string) {
+// syncProbeResults updates the foreign and unique addresses of a proxy pool. It enqueues the LoadBalancers whose
+// addresses entered or left those sets, so that their reconcile can replace an address or report it as final.
+func (b *Backend) syncProbeResults(pool string) {
 	b.neighbors.mu.Lock()
 	defer b.neighbors.mu.Unlock()
 
-	foreign := proxystate.ForeignAddresses(b.Tracker.Pool(pool))
-	for a := range foreign.SymmetricDifference(b.neighbors.foreign[pool]) {
-		for _, holder := range b.Allocator.HoldersOf(a) {
-			b.enqueue(holder.Ref)
+	replace := func(byPool map[string]sets.Set[netip.Addr], next sets.Set[netip.Addr]) {
+		for a := range next.SymmetricDifference(byPool[pool]) {
+			for _, holder := range b.Allocator.HoldersOf(a) {
+				b.enqueue(holder.Ref)
+			}
 		}
+		byPool[pool] = next
 	}
-	b.neighbors.foreign[pool] = foreign
+	proxies := b.Tracker.Pool(pool)
+	replace(b.neighbors.foreign, proxystate.ForeignAddresses(proxies))
+	replace(b.neighbors.unique, proxystate.UniqueAddresses(proxies))
+}
+
+// requireProbes keeps a control plane LoadBalancer from being Programmed until a proxy has probed each of its
+// addresses with ARP or NDP. A Programmed address is copied into certificates and kubeconfigs, and cannot be
+// replaced afterward. A probe that found another host also ends the wait, because Degraded then reports it.
+func (f *evaluation) requireProbes(s *backend.Status, proxies []*proxystate.Proxy) {
+	isAddressFailure := func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) }
+	if !s.Programmed.OK || !f.needsProbes() || slices.ContainsFunc(f.programmed.Degraded, isAddressFailure) {
+		return
+	}
+	if !slices.ContainsFunc(proxies, func(p *proxystate.Proxy) bool { return p.Announces && !p.OutOfService }) {
+		return // The network routes the addresses to the proxies.
+	}
+
+	unique := proxystate.UniqueAddresses(proxies)
+	for _, e := range f.allocation.Entries {
+		if e.IsHostPort() || e.External != nil || unique.Has(e.Address) {
+			continue
+		}
+		s.AlreadyProgrammed = false
+		s.RequeueAfter = waitingStatusInterval
+		s.Programmed = backend.Unmet(clusterv1.ReasonWaitingForProxies, fmt.Sprintf(
+			"waiting for a proxy to confirm that no other host has the address %s; "+
+				"if this lasts, upgrade the proxies in pool %s, because older versions do not report it", e.Address, f.pool))
+		return
+	}
+}
+
+// needsProbes reports whether the LoadBalancer's addresses are announced by ARP or NDP, and may be about to
+// become a control plane's endpoint.
+func (f *evaluation) needsProbes() bool {
+	l := f.LoadBalancer
+	if l.Spec.Role != clusterv1.RoleControlPlane || translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 {
+		return false
+	}
+
+	switch {
+	case l.Annotations[v1alpha1.AnnotationAwaitsPublication] == "true":
+		return true
+	case meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil:
+		return translate.EndpointPublishFailure(l) != nil
+	}
+	// Without a Cluster in the hub, nothing records the publication. A restart of the proxies must not affect
+	// an address that may be in use.
+	return !f.alreadyProgrammed
 }
 
 // replaceableAddresses returns the addresses of a LoadBalancer that the allocator should try to replace

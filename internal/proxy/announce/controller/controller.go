@@ -684,6 +684,11 @@ func (c *Controller) Describe(status *v1alpha1.ProxyStatus) {
 		l.Error = diagnostic.Truncate(l.Error, 500)
 		status.DHCPLeases = append(status.DHCPLeases, l.DHCPLease)
 	}
+	if status.Announcement == nil {
+		// Without the field, the manager would conclude that this proxy never probes addresses.
+		status.Announcement = &v1alpha1.ProxyAnnouncement{}
+	}
+
 	s, failure := c.coordinator.Status(), c.failure.Load()
 	switch {
 	case s == nil && failure == nil:

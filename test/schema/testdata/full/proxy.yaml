@@ -41,6 +41,7 @@ status:
     incomingTraffic: Arriving
     yieldedAddresses: [192.0.2.7]
     foreignAddresses: [192.0.2.6]
+    uniqueAddresses: [192.0.2.5]
     links: [{address: 192.0.2.20/24, mac: "02:00:00:00:00:01"}]
     gateways: [192.0.2.1]
     openConnections: 3

@@ -108,7 +108,6 @@ func (r *Reconciler) forgetCluster(cluster types.NamespacedName) {
 	defer r.mu.Unlock()
 	delete(r.lastEvent, cluster)
 	delete(r.lastResolved, cluster)
-	delete(r.announced, cluster)
 }
 
 // LoadBalancerChanged accepts updates that can affect the endpoint that a LoadBalancer publishes.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -261,11 +260,8 @@ func TestBlockedClusterIsToldTheFix(t *testing.T) {
 
 func TestEndpointIsPublishedOnlyWhenItIsFinal(t *testing.T) {
 	onVSphere := refersTo("infrastructureRef", infrastructure, "VSphereCluster")
-	announced := func(l *clusterv1.LoadBalancer) { l.Status.AnnouncedBy = "edge-1" }
 	for name, c := range map[string]struct {
 		objects []client.Object
-		// later is the Cluster's endpoint after the detection of duplicates.
-		later string
 	}{
 		"missing InfraCluster": {objects: []client.Object{clusterWith("", 0, withLBName, onVSphere), newLoadBalancer(lbName, programmed)}},
 		"another address on the InfraCluster": {objects: []client.Object{
@@ -278,26 +274,17 @@ func TestEndpointIsPublishedOnlyWhenItIsFinal(t *testing.T) {
 			kubeadmWithEndpoint("192.0.2.1:6443"),
 			newLoadBalancer(lbName, programmed),
 		}},
-		"announced by ARP": {
-			objects: []client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, announced)},
-			later:   "192.0.2.7",
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
-			synctest.Test(t, func(t *testing.T) {
-				for _, want := range []string{"", c.later} {
-					settle(t, r)
-					cluster := clusterWith("", 0)
-					if err := hub.Get(t.Context(), key, cluster); err != nil {
-						t.Fatal(err)
-					}
-					if got := contract.Endpoint(cluster).Host; got != want {
-						t.Errorf("the Cluster's endpoint is %q, want %q", got, want)
-					}
-					time.Sleep(duplicateDetectionTime)
-				}
-			})
+			settle(t, r)
+			cluster := clusterWith("", 0)
+			if err := hub.Get(t.Context(), key, cluster); err != nil {
+				t.Fatal(err)
+			}
+			if got := contract.Endpoint(cluster).Host; got != "" {
+				t.Errorf("the Cluster's endpoint is %q, want none", got)
+			}
 		})
 	}
 }

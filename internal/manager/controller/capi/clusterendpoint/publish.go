@@ -202,26 +202,13 @@ func sameEndpointState(a, b rules.LoadBalancer) bool {
 		a.Spec == b.Spec && a.Allocated == b.Allocated
 }
 
-// duplicateDetectionTime is how long an address that is announced by ARP or NDP must be served before it
-// becomes an endpoint. A proxy reports the load balancer as programmed first, and then needs about 300 ms
-// to find another host with the address. The rest allows for its report to reach the status.
-const duplicateDetectionTime = 3 * time.Second
-
-// announcement records since when a LoadBalancer has been served on an address.
-type announcement struct {
-	address string
-	since   time.Time
-}
-
 // verifyAddress returns why the address of l must not become a Cluster's endpoint yet, and when to check
-// again. It returns "" and 0 if the address is final. The endpoint is copied into certificates and
-// kubeconfigs, so the proxies first get time to detect another host with the same address.
-func (r *Reconciler) verifyAddress(ctx context.Context, cluster types.NamespacedName, l *clusterv1.LoadBalancer) (string, time.Duration) {
-	if l.Status.AnnouncedBy != "" {
-		remaining := duplicateDetectionTime - r.announcedFor(cluster, loadBalancerInput(l).Allocated.Host)
-		if remaining > 0 {
-			return "the proxies are checking that no other host has its address", remaining
-		}
+// again. It returns "" and 0 if the address is final.
+func (r *Reconciler) verifyAddress(ctx context.Context, l *clusterv1.LoadBalancer) (string, time.Duration) {
+	// Only with this role does Programmed mean that no other host has the address. updateLoadBalancers sets it,
+	// which triggers another reconcile.
+	if l.Spec.Role != clusterv1.RoleControlPlane {
+		return "its spec.role is not set yet", 0
 	}
 	if r.RemoteHub != nil {
 		if reason := r.RemoteHub.VerifyStatus(ctx, l); reason != "" {
@@ -229,17 +216,6 @@ func (r *Reconciler) verifyAddress(ctx context.Context, cluster types.Namespaced
 		}
 	}
 	return "", 0
-}
-
-// announcedFor returns how long ago this process first saw that the Cluster's LoadBalancer announces address.
-// The time starts again when the address changes.
-func (r *Reconciler) announcedFor(cluster types.NamespacedName, address string) time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.announced[cluster].address != address {
-		r.announced[cluster] = announcement{address: address, since: time.Now()}
-	}
-	return time.Since(r.announced[cluster].since)
 }
 
 // updateLoadBalancers sets spec.role to ControlPlane on the Cluster's control plane LoadBalancers,

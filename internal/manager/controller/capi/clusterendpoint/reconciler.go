@@ -64,8 +64,6 @@ type Reconciler struct {
 	// lastResolved holds the latest result of looking up the Services that each Cluster's
 	// ClusterEndpoints refer to.
 	lastResolved map[types.NamespacedName]serviceEndpoints
-	// announced holds the address that each Cluster without an endpoint is about to get.
-	announced map[types.NamespacedName]announcement
 }
 
 // New returns a reconciler.
@@ -77,7 +75,6 @@ func New(o Options) *Reconciler {
 		clustersByLB: map[types.NamespacedName]map[string]bool{},
 		lastEvent:    map[types.NamespacedName]map[string]string{},
 		lastResolved: map[types.NamespacedName]serviceEndpoints{},
-		announced:    map[types.NamespacedName]announcement{},
 	}
 }
 
@@ -176,7 +173,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 		if !plan.Restores {
-			facts.LoadBalancer.UnverifiedReason, unverifiedFor = r.verifyAddress(ctx, req.NamespacedName, lbs.primary)
+			facts.LoadBalancer.UnverifiedReason, unverifiedFor = r.verifyAddress(ctx, lbs.primary)
 			plan = rules.Decide(facts)
 		}
 	}

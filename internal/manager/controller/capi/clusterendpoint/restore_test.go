@@ -61,6 +61,7 @@ func kubeconfig() client.Object {
 // address.
 func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 	lbRef := client.ObjectKey{Namespace: key.Namespace, Name: lbName}
+	withRole := func(l *clusterv1.LoadBalancer) { l.Spec.Role = clusterv1.RoleControlPlane }
 	for name, c := range map[string]struct {
 		// patchFails makes the first patch of the Cluster fail.
 		patchFails bool
@@ -117,7 +118,7 @@ func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 						return errors.New("rejected")
 					}
 					return w.Patch(ctx, o, p, opts...)
-				}}, clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed))
+				}}, clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, withRole))
 				r.RemoteHub = hub
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); (err != nil) != c.patchFails {
 					t.Fatal(err)
