@@ -55,6 +55,8 @@ with both.`,
 	f.BoolVar(&o.HTTP.PublishSupervisor, "publish-envoy-supervisor", false, "copy this program to --state-dir, from where Envoy's Pod runs it")
 	f.StringVar(&o.HTTP.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "directory for private keys and the files shared with Envoy or nginx; it should be on tmpfs")
 	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
+	f.BoolVar(&o.StartAlone, "start-alone", false,
+		"after a reboot, announce the saved addresses without waiting for the hub or a peer to confirm that this proxy was not fenced")
 	f.StringVar(&o.Tunnel.WireGuard, "wireguard", "kernel",
 		"WireGuard implementation for tunnels to tenants: kernel, or userspace, which needs /dev/net/tun")
 	f.StringVar(&o.Tunnel.Endpoint, "tunnel-endpoint", "",

@@ -21,6 +21,7 @@ spec:
     - --pool=edge
     - --address=$(HOST_IPS)
     - --dataplane=nftables
+    - --start-alone
     - --state-dir=/var/lib/fairlead
     - --kubeconfig=/var/lib/fairlead/offline.kubeconfig
     - --metrics-address=127.0.0.1:9443

@@ -92,6 +92,9 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 		if err := os.RemoveAll(certificates.CacheFile(o.RuntimeDir, o.Name)); err != nil {
 			o.Logger.Warn("failed to remove the cached certificates", "err", err)
 		}
+		if err := os.RemoveAll(announcecontroller.BootFile(o.RuntimeDir, o.Name)); err != nil {
+			o.Logger.Warn("failed to remove the record of the host's boot", "err", err)
+		}
 	}
 	if o.StateDir == "" {
 		return nil

@@ -54,6 +54,8 @@ type ProxyOptions struct {
 	Announce            bool
 	RouteReplies        bool
 	StateDir            string
+	// StartAlone lets the proxy announce after a reboot although neither the hub nor a peer answers.
+	StartAlone bool
 	// PrivatePorts is the range of ports that listeners bind, as FIRST-LAST. Empty selects the default.
 	PrivatePorts string
 	// NodePorts is the range of the host's node ports, as FIRST-LAST. Empty selects the default.
@@ -169,6 +171,8 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 			Logger:    log,
 			Metrics:   announce.NewMetrics(registry),
 
+			RuntimeDir:       o.HTTP.RuntimeDir,
+			StartAlone:       o.StartAlone,
 			TunnelsNeedProxy: func() bool { return o.Tunnel.isUserspace() && tenantTunnels.Status() != nil },
 		})
 	}

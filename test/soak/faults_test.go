@@ -141,7 +141,7 @@ func (w *world) freeze(p Party) (repair func() error, err error) {
 // powerOff keeps the rules of kube-proxy, which would be back before the proxy.
 func (w *world) powerOff(p *lan.Proxy) (repair func() error, _ error) {
 	w.Switch.Down(p.Port)
-	if err := errors.Join(p.Kill(), p.Envoy.Kill()); err != nil {
+	if err := errors.Join(p.Kill(), p.Envoy.Kill(), p.ForgetBoot()); err != nil {
 		return nil, err
 	}
 	_, err := lan.Shell(p.Host, `nft list tables | grep fairlead | while read -r table; do nft delete $table; done

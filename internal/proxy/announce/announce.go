@@ -73,6 +73,8 @@ type Peer struct {
 // Dataplane describes the data plane after an update.
 type Dataplane struct {
 	Version membership.Version
+	// FromHub is true if the configuration is from the hub, and not from the checkpoint.
+	FromHub bool
 	// Stopped is true if the proxy is fenced.
 	Stopped bool
 	// Rejected lists the frontends that the data plane does not serve.
@@ -105,6 +107,8 @@ type Status struct {
 	// Taken holds the addresses that this proxy does not announce because another host answered for them
 	// first. Foreign holds those among them that this host has never served.
 	Taken, Foreign sets.Set[netip.Addr]
+	// AwaitsConfirmation is true while the proxy announces nothing because of Coordinator.AwaitConfirmation.
+	AwaitsConfirmation bool
 	// Drained is true if the proxy is draining and announces no address that has frontends.
 	Drained bool
 	// Superseded is true if the proxy has lost the hub, and has left an address with HTTP ports to a peer

@@ -30,6 +30,40 @@ func (c *Coordinator) HubAnswered() {
 	c.hubAnswered = time.Now()
 }
 
+// AwaitConfirmation keeps the proxy from announcing its saved addresses until the hub, or a saved peer, shows that
+// it is neither fenced nor outdated. Call it after Configure and before Run, if the host has rebooted: the hub may
+// have given the addresses to others while the host was off. It does nothing for a pool's only proxy.
+func (c *Coordinator) AwaitConfirmation() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.awaitsConfirmation = slices.ContainsFunc(c.config.Peers, func(p Peer) bool { return !p.Fenced })
+	if c.awaitsConfirmation {
+		c.log.Info("the host has rebooted; announcing no address until the hub or a peer confirms that this proxy is in service",
+			"override", "--start-alone")
+	}
+}
+
+// checkConfirmation ends the wait of AwaitConfirmation if the hub or a peer has confirmed this proxy.
+func (c *Coordinator) checkConfirmation() {
+	if !c.awaitsConfirmation || c.dataplane.Stopped {
+		return
+	}
+
+	hasConfirmingPeer := func(s *subnet) bool { return s.isUsable() && s.group.HasConfirmingPeer() }
+	isDisputed := func(s *subnet) bool { return s.isUsable() && s.group.IsFencedOrOutdated() }
+	switch {
+	case c.dataplane.FromHub:
+		c.log.Info("the hub has confirmed that this proxy is in service")
+	case slices.ContainsFunc(c.subnets.all, hasConfirmingPeer) && !slices.ContainsFunc(c.subnets.all, isDisputed):
+		c.log.Info("a peer has confirmed that this proxy is in service")
+	default:
+		return
+	}
+	c.awaitsConfirmation = false
+	c.decideAll()
+}
+
 func (s *subnet) claim() membership.Claim {
 	if !s.isUsable() {
 		return membership.Claim{}

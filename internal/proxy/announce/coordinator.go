@@ -82,6 +82,8 @@ type Coordinator struct {
 	departure departure
 	// restarting is true after DrainForRestart.
 	restarting bool
+	// awaitsConfirmation is true from AwaitConfirmation until the hub or a peer has confirmed this proxy.
+	awaitsConfirmation bool
 	// hubAnswered is the time of the last call to HubAnswered.
 	hubAnswered     time.Time
 	lastMaintenance time.Time
@@ -330,6 +332,7 @@ func (c *Coordinator) tick() time.Duration {
 	}
 
 	c.assess()
+	c.checkConfirmation()
 	local := c.localState()
 	for _, s := range c.subnets.all {
 		c.pathTests.handleMessages(s, c.options.Fitness.HasPort)
@@ -347,7 +350,7 @@ func (c *Coordinator) tick() time.Duration {
 		}
 	}
 
-	if c.active && !slices.ContainsFunc(c.subnets.all, (*subnet).isStarting) {
+	if c.active && !c.awaitsConfirmation && !slices.ContainsFunc(c.subnets.all, (*subnet).isStarting) {
 		c.bgp.connect()
 		c.pruneRings()
 	}
@@ -439,6 +442,8 @@ func (c *Coordinator) localState() membership.Local {
 		Contact:      c.faults.verdict.Contact,
 		HubReachable: time.Since(c.hubAnswered) < hubAnswerValidity,
 		AwaitsFlows:  c.flows.awaitsFlows(c.subnets.all),
+
+		AwaitsConfirmation: c.awaitsConfirmation,
 	}
 }
 

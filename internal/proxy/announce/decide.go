@@ -80,7 +80,7 @@ func (c *Coordinator) decide(r *route) {
 // protocolFor returns the Protocol with which this proxy should announce a route now, or nil if it should
 // not. A route without frontends stays as it is until its connections have closed.
 func (c *Coordinator) protocolFor(r *route) Protocol {
-	if !c.active || c.isStoppedOn(r.subnet) {
+	if !c.active || c.awaitsConfirmation || c.isStoppedOn(r.subnet) {
 		return nil
 	}
 	if r.frontends == 0 {

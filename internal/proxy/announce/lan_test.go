@@ -123,6 +123,8 @@ type node struct {
 	renewed time.Time
 	// taken is the last Status.Taken, which package controller saves.
 	taken []netip.Addr
+	// awaitsConfirmation makes the proxy start as package controller does after a reboot.
+	awaitsConfirmation bool
 }
 
 // simulate runs a test on an empty lan.
@@ -353,6 +355,9 @@ func (n *node) start() {
 	if n.config != nil {
 		p.coordinator.Configure(n.config)
 		p.coordinator.Resume(n.taken)
+		if n.awaitsConfirmation {
+			p.coordinator.AwaitConfirmation()
+		}
 	}
 	p.coordinator.Apply(frontendChanges(nil, n.frontends), n.dataplane)
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
@@ -107,7 +108,12 @@ func (l *Lab) PowerOff(p *Proxy) error {
 		return err
 	}
 	_, err := Shell(p.Host, "nft flush ruleset; conntrack -F")
-	return err
+	return errors.Join(err, p.ForgetBoot())
+}
+
+// ForgetBoot makes the next start of a stopped proxy count as a reboot of its host.
+func (p *Proxy) ForgetBoot() error {
+	return os.RemoveAll(announcecontroller.BootFile(p.runtimeDir, p.Name()))
 }
 
 // PowerOn reverses PowerOff.

@@ -90,6 +90,7 @@ type Proxy struct {
 
 	// hostNumber is the last part of the host's addresses.
 	hostNumber int
+	runtimeDir string
 }
 
 // Start starts a Lab whose proxies use the named data plane.
@@ -272,7 +273,7 @@ func (l *Lab) linkHost(host *netns.Namespace, to *testkit.ControlPlane) (*fleet.
 // StartProxy starts the proxy edge-i on a new host, whose addresses end in 10+i.
 func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 	name := fmt.Sprint("edge-", i)
-	p := &Proxy{Host: l.network.Namespace(name), hostNumber: 10 + i}
+	p := &Proxy{Host: l.network.Namespace(name), hostNumber: 10 + i, runtimeDir: filepath.Join(l.Dir, name+"-run")}
 	p.Port = l.plug(p.Host, "lan0", p.hostNumber)
 	l.plug(p.Host, "back0", p.hostNumber)
 	forward(p.Host)
@@ -301,15 +302,15 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 	args := []string{
 		"proxy", "--name=" + name, "--pool=edge", "--dataplane=" + dataplane,
 		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=" + metricsAddress,
+		"--runtime-dir=" + p.runtimeDir,
 	}
 	args = append(args, l.options.ProxyFlags...)
 	if l.options.Cloud {
 		args = append(args, fmt.Sprintf("--address=%s,%s", lanAddress(p.hostNumber, false), lanAddress(p.hostNumber, true)))
 	}
 	if l.options.Envoy {
-		runtimeDir := filepath.Join(l.Dir, name+"-run")
-		args = append(args, "--http-dataplane=envoy", "--runtime-dir="+runtimeDir)
-		p.Envoy, err = l.startEnvoy(p.Host, runtimeDir)
+		args = append(args, "--http-dataplane=envoy")
+		p.Envoy, err = l.startEnvoy(p.Host, p.runtimeDir)
 		if err != nil {
 			return err
 		}

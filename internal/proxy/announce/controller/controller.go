@@ -75,6 +75,10 @@ type Options struct {
 	Name, Pool, Zone string
 	// StateDir may be empty. The proxy then has a new key after every start.
 	StateDir string
+	// RuntimeDir holds the BootFile. If it is empty, every start counts as a reboot.
+	RuntimeDir string
+	// StartAlone skips the wait for a confirmation after a reboot. See announce.Coordinator.AwaitConfirmation.
+	StartAlone bool
 	// Removed, if not nil, reports whether the proxy must drain regardless of spec.draining.
 	Removed func() bool
 	// TunnelsNeedProxy, if not nil, reports whether there are tunnels that end with this process.
@@ -159,6 +163,9 @@ func (c *Controller) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
 	if state.Config != nil {
 		c.coordinator.Configure(state.Config)
 		c.coordinator.Resume(state.Taken)
+		if !c.o.StartAlone && !c.wasConfirmedSinceBoot() {
+			c.coordinator.AwaitConfirmation()
+		}
 	}
 	c.dhcp.Hold(ctx, state.Leases)
 	for _, a := range state.Foreign {
@@ -279,6 +286,8 @@ type follower struct {
 	// passwordsRead is when the BGP passwords were last read, and passwordsFor the settings at that time.
 	passwordsRead time.Time
 	passwordsFor  *v1alpha1.BGP
+	// bootRecorded is true once this process has tried to write the BootFile.
+	bootRecorded bool
 }
 
 // run passes the hub's announcement settings to the coordinator and the DHCP client, and keeps the state file
@@ -292,6 +301,7 @@ func (f *follower) run(ctx context.Context) {
 		f.updateDuplicates()
 		f.updateFailedPaths()
 		f.save()
+		f.recordBoot()
 		if f.state.Config == nil && time.Since(started) > settingsTimeout {
 			f.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
 		}
@@ -595,6 +605,7 @@ func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, version
 	c.synced.Store(s.FromHub)
 
 	d := announce.Dataplane{
+		FromHub:  s.FromHub,
 		Stopped:  s.Fence != nil,
 		Rejected: s.Rejected,
 		Closing:  s.Observation.Closing,

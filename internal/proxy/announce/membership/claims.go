@@ -67,6 +67,16 @@ type lag struct {
 // Claim returns the most severe claim as of the last Tick, or the zero value.
 func (g *Group) Claim() Claim { return g.claim }
 
+// IsFencedOrOutdated reports whether a peer made one of those claims in the last Tick, however recently.
+func (g *Group) IsFencedOrOutdated() bool { return g.fenceTicks > 0 || g.lag.ticks > 0 }
+
+// HasConfirmingPeer reports whether, as of the last Tick, all live peers have had time to answer, and one that is
+// in service accepts this proxy as its peer. Unless IsFencedOrOutdated is true, that stands in for the hub after a
+// reboot. The peer may have rebooted too.
+func (g *Group) HasConfirmingPeer() bool { return g.hasConfirmingPeer }
+
+func (p *peer) confirms() bool { return p.isHeard() && p.last.Status != Stopped && !p.last.Fenced }
+
 // recordFence stores whether a heartbeat says that this proxy is fenced, and the version of the peer's
 // configuration. It keeps the highest version, because a peer that has just restarted repeats its claim
 // without one.
@@ -85,6 +95,7 @@ func (p *peer) recordFence(h heartbeat) {
 // The result is stored in g.claim.
 func (g *Group) updateClaim(local Local) {
 	g.updateLag(local)
+	g.hasConfirmingPeer = g.discovered && slices.ContainsFunc(g.peers, (*peer).confirms)
 
 	accuser := g.peerThatFences(local)
 	switch {

@@ -107,6 +107,8 @@ type Local struct {
 	HubReachable bool
 	// AwaitsFlows keeps a starting proxy from announcing while it fetches the displaced flows of its peers.
 	AwaitsFlows bool
+	// AwaitsConfirmation keeps the proxy in status Starting after a reboot. See Group.HasConfirmingPeer.
+	AwaitsConfirmation bool
 }
 
 // Peer is another proxy on the subnet.
@@ -290,6 +292,8 @@ type Group struct {
 	// fenceTicks counts the ticks for which a peer has said that this proxy is fenced.
 	fenceTicks int
 	claim      Claim
+	// hasConfirmingPeer is the result of HasConfirmingPeer.
+	hasConfirmingPeer bool
 	// successor is the peer that has kept the hub while this proxy has lost it, or nil.
 	successor *peer
 	router    router

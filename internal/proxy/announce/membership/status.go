@@ -70,7 +70,12 @@ func (g *Group) updateSelf(local Local) {
 	g.self.extension = []byte{g.flags(local)}
 
 	status := g.fitness(local)
-	if status == Stopped || g.self.Status != Starting || g.hasJoined(local) {
+	switch {
+	case status == Stopped:
+		g.self.Status = Stopped
+	case local.AwaitsConfirmation:
+		g.self.Status = Starting // Also after a fence, whose claim ends with the peer that makes it.
+	case g.self.Status != Starting || g.hasJoined(local):
 		g.self.Status = status
 	}
 }
