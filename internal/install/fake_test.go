@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,6 +49,16 @@ type fixture struct {
 	progress           []string
 }
 
+// fakeDNS holds the address of each host that resolves.
+type fakeDNS map[string]netip.Addr
+
+func (d fakeDNS) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+	if address, ok := d[host]; ok {
+		return []netip.Addr{address}, nil
+	}
+	return nil, fmt.Errorf("no such host: %s", host)
+}
+
 // withFixture runs test on a fake clock.
 func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -59,6 +70,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		f.hub = &Hub{
 			Cluster:  f.hubAPI.connect("https://hub.example.com", "hub-uid"),
 			Progress: func(message string) { f.progress = append(f.progress, message) },
+			dns:      fakeDNS{"hub.example.com": netip.MustParseAddr("192.0.2.10")},
 		}
 
 		manager := &appsv1.Deployment{ObjectMeta: inSystemNamespace(managerName)}

@@ -85,6 +85,9 @@ type Hub struct {
 	ProxyURL string
 	// Progress receives a sentence for each step, and whenever the reason for waiting changes.
 	Progress func(string)
+
+	// dns replaces net.DefaultResolver in tests.
+	dns Resolver
 }
 
 func (h *Hub) progress(format string, args ...any) { h.Progress(fmt.Sprintf(format, args...)) }

@@ -100,7 +100,7 @@ func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 // join performs Join. It checks versions and name conflicts, and fills in unset options from the installed agent and
 // the cluster. Only then does it write the Tenant, issue a token and install the agent.
 func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
-	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
+	if err := errors.Join(o.validate(), h.checkServer(ctx)); err != nil {
 		return nil, err
 	}
 	existing, err := h.tenant(ctx, o.Name)

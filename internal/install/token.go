@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -196,12 +197,20 @@ func (h *Hub) waitForCondition(ctx context.Context, t *v1alpha1.Tenant, kind, wh
 	})
 }
 
-// checkServer catches an address that works only on the administrator's machine.
-func (h *Hub) checkServer() error {
+// checkServer catches an address that works only on the administrator's machine, or only through the hub's
+// own proxies.
+func (h *Hub) checkServer(ctx context.Context) error {
 	if h.Server == "" && isLoopback(h.Config.Host) {
 		return fmt.Errorf("other hosts cannot reach the hub at %s; set --server to an address that they can reach", h.Config.Host)
 	}
-	_, err := h.kubeconfig(credential.Token{})
+	if _, err := h.kubeconfig(credential.Token{}); err != nil {
+		return err
+	}
+
+	err := CheckOwnEndpoint(ctx, h, cmp.Or[Resolver](h.dns, net.DefaultResolver), cmp.Or(h.Server, h.Config.Host))
+	if _, isOwn := errors.AsType[*OwnEndpointError](err); isOwn {
+		return fmt.Errorf("%w. %s", err, OwnEndpointFix)
+	}
 	return err
 }
 
@@ -241,7 +250,7 @@ func (h *Hub) joinToken(token credential.Token) (*JoinToken, error) {
 
 // TenantToken creates or updates a Tenant, and returns a join token for its agent.
 func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duration) (*JoinToken, error) {
-	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
+	if err := errors.Join(o.validate(), h.checkServer(ctx)); err != nil {
 		return nil, err
 	}
 	t, err := h.tenant(ctx, o.Name)
@@ -289,7 +298,7 @@ func (h *Hub) ProxyToken(ctx context.Context, name, pool string, ttl time.Durati
 	if pool == "" || len(pool) > 63 {
 		return nil, fmt.Errorf("invalid pool %q; set --pool to the name of the proxy's pool, with at most 63 characters", pool)
 	}
-	if err := h.checkServer(); err != nil {
+	if err := h.checkServer(ctx); err != nil {
 		return nil, err
 	}
 

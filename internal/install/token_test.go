@@ -95,6 +95,32 @@ func TestProxyTokenRefusesMissingOrOtherPool(t *testing.T) {
 	})
 }
 
+func TestHubThatServesItsOwnEndpointIssuesNoToken(t *testing.T) {
+	for address, isOwn := range map[string]bool{
+		"192.0.2.10":         true,
+		"192.0.2.10.tcp.443": true,
+		"192.0.2.10.tcp.80":  false,
+		"192.0.2.11":         false,
+	} {
+		t.Run(address, func(t *testing.T) {
+			withFixture(t, func(f *fixture) {
+				f.addTenant("prod", testUID)
+				f.hubAPI.add(&v1alpha1.Address{ObjectMeta: named("", address)})
+
+				_, proxyErr := f.hub.ProxyToken(f.ctx, "edge-1", "edge", JoinTokenTTL)
+				_, tenantErr := f.hub.TenantToken(f.ctx, TenantOptions{Name: "prod"}, JoinTokenTTL)
+				for _, err := range []error{proxyErr, tenantErr} {
+					if isOwn {
+						f.expectRefusal(err, "deadlocks after a power cut")
+					} else {
+						f.must(err)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestPreviousJoinTokenIsWithdrawn(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.addTenant("prod", testUID)

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/minversion"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
@@ -53,6 +54,9 @@ func Diagnose(f *Facts) Report {
 		return r
 	}
 	r.checkServer(areaHub, "hub", minversion.Hub, f.Server)
+	if f.OwnEndpoint != nil {
+		r.add(Result{Area: areaHub, Object: "endpoint", State: output.Broken, Message: f.OwnEndpoint.Error(), Fix: install.OwnEndpointFix})
+	}
 	if isNothingInstalled(f.Installed) {
 		r.add(Result{
 			Area:    areaCRDs,

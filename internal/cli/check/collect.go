@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/minversion"
@@ -31,6 +33,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -94,23 +97,45 @@ func CollectHub(ctx context.Context, h *inspect.Hub, version string, progress fu
 // readComponents reads the hub's objects, the agents' Leases and the hub's security settings into f. It sets
 // f.Objects only if all requests succeed, so that Diagnose does not report missing data as faults.
 func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
-	var versionsErr, optInsErr, networksErr, envoyErr error
+	var versionsErr, optInsErr, networksErr, envoyErr, endpointErr error
 	var others sync.WaitGroup
 	others.Go(func() { f.Server.ResourceVersions, versionsErr = sampleResourceVersions(ctx, h) })
 	others.Go(func() { f.OptIns, optInsErr = collectOptIns(ctx, h.Client) })
 	others.Go(func() { f.HubNetworks, networksErr = readHubNetworks(ctx, h.Client) })
 	others.Go(func() { envoyErr = f.readEnvoy(ctx, h.Client) })
+	others.Go(func() { endpointErr = f.checkEndpoint(ctx, h) })
 
 	objects, err := h.ReadAll(ctx)
 	if err == nil {
 		f.AgentLeases, err = agentLeases(ctx, h)
 	}
 	others.Wait()
-	if err := cmp.Or(err, versionsErr, optInsErr, networksErr, envoyErr); err != nil {
+	if err := cmp.Or(err, versionsErr, optInsErr, networksErr, envoyErr, endpointErr); err != nil {
 		return err
 	}
 	f.Objects = objects
 	return nil
+}
+
+// checkEndpoint sets f.OwnEndpoint. It checks the user's endpoint, and the one that kubeadm publishes for the
+// hub's nodes.
+func (f *Facts) checkEndpoint(ctx context.Context, h *inspect.Hub) error {
+	servers := []string{h.Config.Host}
+	var info corev1.ConfigMap
+	// Only kubeadm creates this ConfigMap, and the check works without it.
+	if h.Client.Get(ctx, client.ObjectKey{Namespace: metav1.NamespacePublic, Name: "cluster-info"}, &info) == nil {
+		if config, err := clientcmd.Load([]byte(info.Data["kubeconfig"])); err == nil {
+			for _, cluster := range config.Clusters {
+				servers = append(servers, cluster.Server)
+			}
+		}
+	}
+
+	err := install.CheckOwnEndpoint(ctx, h.Client, net.DefaultResolver, servers...)
+	if errors.As(err, &f.OwnEndpoint) {
+		return nil
+	}
+	return err
 }
 
 // sampleResourceVersions returns a few resource versions, oldest first, so that the check command

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -14,6 +15,8 @@ type Facts struct {
 	// Objects is nil if the collection ended early.
 	*inspect.Objects
 	Server Server
+	// OwnEndpoint is set if the hub's API server is reached through the hub's own proxies.
+	OwnEndpoint *install.OwnEndpointError
 	// Installed records whether each of Fairlead's CRDs and RBAC objects is installed in the hub.
 	Installed   []Installed
 	Permissions []Permissions
