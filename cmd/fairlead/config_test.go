@@ -29,7 +29,7 @@ func TestManifestsUseValidFlags(t *testing.T) {
 			t.Fatalf("%s has no ExecStart line", unit)
 		}
 		line, _, _ = strings.Cut(line, "\n")
-		words := strings.Fields(line)
+		words := strings.Fields(strings.ReplaceAll(line, "${START_ALONE}", "false")) // This flag takes only a boolean.
 		if filepath.Base(words[0]) != "fairlead" {
 			t.Errorf("%s starts %s, want fairlead", unit, words[0])
 		}

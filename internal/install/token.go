@@ -318,7 +318,12 @@ func (h *Hub) ProxyToken(ctx context.Context, name, pool string, ttl time.Durati
 	if err := h.ensureProxyIdentity(ctx, name, pool); err != nil {
 		return nil, err
 	}
-	return h.issueSingleUse(ctx, credential.ProxyJoinAccount(name), ttl)
+	token, err := h.issueSingleUse(ctx, credential.ProxyJoinAccount(name), ttl)
+	if err != nil {
+		return nil, err
+	}
+	token.Kubeconfig, err = credential.WithProxyPool(token.Kubeconfig, pool)
+	return token, err
 }
 
 // ensureProxyIdentity applies a proxy's ServiceAccount, and a Role that lets the proxy and its join

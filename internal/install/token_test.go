@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -44,6 +45,9 @@ func TestProxyTokenLimitsProxyToItsOwnTokensAndPool(t *testing.T) {
 		token, err := f.hub.ProxyToken(f.ctx, "edge-1", "edge", JoinTokenTTL)
 		f.must(err)
 		f.expectKubeconfig(token.Kubeconfig, f.hub.Config.Host, v1alpha1.SystemNamespace, "fairlead-join-proxy-edge-1")
+		if pool := credential.ProxyPool(token.Kubeconfig); pool != "edge" {
+			f.Errorf("the token names the pool %q, want edge", pool)
+		}
 
 		role := &rbacv1.Role{ObjectMeta: named(v1alpha1.ProxyNamespace, "edge-1")}
 		f.hubAPI.load(role)

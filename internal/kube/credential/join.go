@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
@@ -42,6 +44,42 @@ func Kubeconfig(hub *rest.Config, server string, proxy *url.URL, token Token) ([
 		Clusters: map[string]*clientcmdapi.Cluster{"hub": cluster}, AuthInfos: map[string]*clientcmdapi.AuthInfo{"hub": {Token: token.Text}},
 		Contexts: map[string]*clientcmdapi.Context{"hub": {Cluster: "hub", AuthInfo: "hub", Namespace: token.Namespace}}, CurrentContext: "hub",
 	})
+}
+
+// proxyExtension is the name of the kubeconfig extension that holds a proxySettings.
+const proxyExtension = "fairlead.dev/proxy"
+
+// proxySettings tells a joining host how to run its proxy. It grants nothing: the hub's RBAC rules decide
+// which pool the proxy can join.
+type proxySettings struct {
+	Pool string `json:"pool"`
+}
+
+// WithProxyPool returns a proxy's kubeconfig with the name of its pool, which ProxyPool reads.
+func WithProxyPool(kubeconfig []byte, pool string) ([]byte, error) {
+	config, err := clientcmd.Load(kubeconfig)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := json.Marshal(proxySettings{Pool: pool})
+	if err != nil {
+		return nil, err
+	}
+	config.Extensions[proxyExtension] = &runtime.Unknown{Raw: settings}
+	return clientcmd.Write(*config)
+}
+
+// ProxyPool returns the pool that WithProxyPool has stored, or "" if there is none.
+func ProxyPool(kubeconfig []byte) string {
+	config, err := clientcmd.Load(kubeconfig)
+	if err != nil {
+		return ""
+	}
+	var settings proxySettings
+	if extension, ok := config.Extensions[proxyExtension].(*runtime.Unknown); ok {
+		_ = json.Unmarshal(extension.Raw, &settings) // A malformed extension names no pool.
+	}
+	return settings.Pool
 }
 
 // Redeem checks that the hub accepts a join token and that the token is unused, and returns its

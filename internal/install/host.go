@@ -1,0 +1,175 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	staticpod "fairlead.dev/fairlead/config/static-pod"
+	"fairlead.dev/fairlead/config/systemd"
+	"sigs.k8s.io/yaml"
+)
+
+// HostKubeconfig is where the systemd unit and the static Pod expect the proxy's kubeconfig.
+const HostKubeconfig = "/etc/fairlead/hub.kubeconfig"
+
+// DefaultManifestDir is where kubeadm configures the kubelet to look for static Pods.
+const DefaultManifestDir = "/etc/kubernetes/manifests"
+
+// The other files of a proxy that systemd starts.
+const (
+	hostProgram     = "/usr/local/bin/fairlead"
+	hostEnvironment = "/etc/fairlead/proxy.env"
+	hostUnit        = "/etc/systemd/system/fairlead-proxy.service"
+	hostGroups      = "/etc/sysusers.d/fairlead.conf"
+	hostSysctls     = "/etc/sysctl.d/90-fairlead.conf"
+)
+
+// Host installs a proxy that this host starts at boot, even while the hub is down. Its methods can be
+// repeated, and need root. The caller writes HostKubeconfig.
+type Host struct {
+	// Name and Pool are those of the join token. Zone may be empty.
+	Name, Pool, Zone string
+	// Progress receives a sentence for each step.
+	Progress func(string)
+
+	// root is prepended to all paths, and run executes a command. Tests replace them.
+	root string
+	run  func(ctx context.Context, command ...string) error
+}
+
+// InstallStaticPod writes the proxy's manifest into the kubelet's staticPodPath, which must exist. The kubelet
+// then starts the proxy, or restarts it if the manifest has changed.
+func (h *Host) InstallStaticPod(manifestDir, image string) error {
+	if _, err := os.Stat(filepath.Join(h.root, manifestDir)); err != nil {
+		return fmt.Errorf("finding the directory for static Pods: %w; set --manifest-dir to the kubelet's staticPodPath", err)
+	}
+	pod, err := staticpod.Proxy()
+	if err != nil {
+		return err
+	}
+
+	container := &pod.Spec.Containers[0]
+	container.Image = image
+	container.Args = append(container.Args, "--name="+h.Name, "--pool="+h.Pool)
+	if h.Zone != "" {
+		container.Args = append(container.Args, "--zone="+h.Zone)
+	}
+	manifest, err := yaml.Marshal(pod)
+	if err != nil {
+		return err
+	}
+	return h.write(filepath.Join(manifestDir, "fairlead-proxy.yaml"), manifest, 0o600)
+}
+
+// InstallUnit copies program to /usr/local/bin, writes the unit with its group and settings, turns IPv4
+// forwarding on, and starts or restarts the proxy. It keeps the other settings in /etc/fairlead/proxy.env.
+func (h *Host) InstallUnit(ctx context.Context, program string) error {
+	if _, err := os.Stat(filepath.Join(h.root, "/run/systemd/system")); err != nil {
+		return errors.New("this host does not run systemd; on a Kubernetes node, use --install=static-pod")
+	}
+	binary, err := os.ReadFile(program)
+	if err != nil {
+		return fmt.Errorf("reading this program: %w", err)
+	}
+	environment, err := h.environment()
+	if err != nil {
+		return err
+	}
+
+	for _, f := range []struct {
+		path    string
+		content []byte
+		mode    fs.FileMode
+	}{
+		{hostProgram, binary, 0o755},
+		{hostEnvironment, environment, 0o644},
+		{hostGroups, []byte("# Members can connect through tunnels, so add no user.\ng fairlead-proxy -\n"), 0o644},
+		{hostSysctls, []byte("# The Fairlead proxy forwards packets in the kernel.\nnet.ipv4.ip_forward = 1\n"), 0o644},
+		{hostUnit, []byte(systemd.ProxyUnit()), 0o644},
+	} {
+		if err := h.write(f.path, f.content, f.mode); err != nil {
+			return err
+		}
+	}
+
+	for _, command := range [][]string{
+		{"systemd-sysusers", hostGroups},
+		{"sysctl", "--quiet", "--load", hostSysctls},
+		{"systemctl", "daemon-reload"},
+		{"systemctl", "enable", "--quiet", "fairlead-proxy"},
+		{"systemctl", "restart", "fairlead-proxy"},
+	} {
+		if err := h.execute(ctx, command); err != nil {
+			return err
+		}
+	}
+	h.Progress("Started the unit fairlead-proxy")
+	return nil
+}
+
+// environment returns the content of the unit's EnvironmentFile with this proxy's settings.
+func (h *Host) environment() ([]byte, error) {
+	previous, err := os.ReadFile(filepath.Join(h.root, hostEnvironment))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	settings := map[string]string{"NAME": h.Name, "POOL": h.Pool, "ZONE": h.Zone}
+
+	var out bytes.Buffer
+	for line := range strings.Lines(string(previous)) {
+		if key, _, _ := strings.Cut(line, "="); settings[key] == "" {
+			fmt.Fprintln(&out, strings.TrimSuffix(line, "\n"))
+		}
+	}
+	for _, key := range []string{"NAME", "POOL", "ZONE"} {
+		if settings[key] != "" {
+			fmt.Fprintf(&out, "%s=%q\n", key, settings[key])
+		}
+	}
+	return out.Bytes(), nil
+}
+
+// write replaces a file atomically, unless it already has the content. The temporary file's name starts with
+// a dot, so that the kubelet ignores it.
+func (h *Host) write(path string, content []byte, mode fs.FileMode) error {
+	target := filepath.Join(h.root, path)
+	if previous, err := os.ReadFile(target); err == nil && bytes.Equal(previous, content) {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
+		return err
+	}
+
+	temporary, err := os.CreateTemp(filepath.Dir(target), ".fairlead")
+	if err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	defer os.Remove(temporary.Name())
+	_, err = temporary.Write(content)
+	err = errors.Join(err, temporary.Chmod(mode), temporary.Sync(), temporary.Close())
+	if err == nil {
+		err = os.Rename(temporary.Name(), target)
+	}
+	if err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	h.Progress("Wrote " + path)
+	return nil
+}
+
+func (h *Host) execute(ctx context.Context, command []string) error {
+	if h.run != nil {
+		return h.run(ctx, command...)
+	}
+	if output, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
+		return fmt.Errorf("running %s: %w: %s", strings.Join(command, " "), err, bytes.TrimSpace(output))
+	}
+	return nil
+}
