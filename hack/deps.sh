@@ -7,7 +7,7 @@ declare -A package=(
   [bird]=bird2 [keepalived]=keepalived [ethtool]=ethtool [iptables]=iptables [containerd]=containerd [runc]=runc [/usr/lib/cni/bridge]=containernetworking-plugins
   [pdns_server]='pdns-server pdns-backend-sqlite3' [sqlite3]=sqlite3 [named]=bind9 [kadmin.local]='krb5-kdc krb5-admin-server' [dnsmasq]=dnsmasq-base [openssl]=openssl
   [pebble]=pebble [dehydrated]=dehydrated [chromium]=chromium [vtysh]=frr [clang-19]=clang-19
-  [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod [ipset]=ipset [pgrep]=procps
+  [qemu-system-x86_64]=qemu-system-x86 [modprobe]=kmod [ipset]=ipset [pgrep]=procps [systemctl]=systemd
   [h2load]=nghttp2-client [valgrind]=valgrind [prometheus]=prometheus [curl]=curl [jq]=jq [wget]=wget [nc.openbsd]=netcat-openbsd [ssh]=openssh-client
 )
 

@@ -268,6 +268,21 @@ long:
   packages: [test/cluster]
   tests: NodeLifecycle
   covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
+- name: api-servers
+  about: Connected clients of API servers that vanish, lose etcd or shut down
+  estimatedMinutes: 4
+  needs: [build, kube, nft, conntrack, ip]
+  packages: [test/announce]
+  tests: ClientsLeaveFailedAPIServer
+  covers: [internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/nftables]
+- name: cold-start
+  about: A pool of static Pods that returns from a power cut without the hub, and a proxy under systemd
+  sharesMachine: true
+  needs: [cluster-images, systemctl, pgrep]
+  packages: [test/cluster]
+  tests: ColdStartWithoutHub|ProxyUnderSystemd
+  covers: [config/static-pod, config/systemd, cmd/fairlead/proxy_join.go, internal/install/host.go, internal/proxy/announce,
+    internal/proxy/checkpoint, docs/guides/control-plane-proxies.md]
 - name: power-cut
   about: Serving from the checkpoint while the hub's control plane stays off
   sharesMachine: true

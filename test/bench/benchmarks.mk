@@ -28,9 +28,9 @@ bench-dataplane: kube kube-proxy
 	@hack/deps.sh nft iptables haproxy
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/dataplane $(ARGS)
 
-# Measure failover beside keepalived and MetalLB, and the cost of the relay (needs root); takes 80 minutes.
+# Measure failover beside keepalived and MetalLB, and the cost of the relay (needs root); takes 90 minutes.
 bench-failover: build kube envoy metallb-speaker
-	@hack/deps.sh nft ip conntrack bird keepalived
+	@hack/deps.sh nft ip conntrack bird keepalived haproxy
 	go run ./test/bench/failover $(ARGS); one=$$?; go run ./test/bench/dataplane -only relay && exit $$one
 
 # Measure the tunnel beside the routed path and ssh -R (needs root); ARGS=-quick uses small sizes.

@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os/exec"
+	"path/filepath"
 )
 
 // AddHost adds a host that is not a node, such as a proxy host. Its address ends in octet, which
@@ -17,6 +19,23 @@ func (p *Namespaces) AddHost(name string, octet int) (Host, error) {
 	h := p.addHost(name, octet)
 	h.ns.Sysctl("ipv4/ip_forward", "1")
 	return h, p.network.Err()
+}
+
+// BootSystemdHost adds a host whose init process is systemd, and waits until it has booted. Like a node, it has
+// its own /etc, /usr, /run and /var/lib, and its power can be cut. octet is as in AddHost.
+func (p *Namespaces) BootSystemdHost(ctx context.Context, name string, octet int) (Host, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	h := p.addHost(name, octet)
+	h.env = append(h.env, "INIT=systemd")
+	p.nodes = append(p.nodes, h)
+	if err := errors.Join(p.network.Err(), h.boot(filepath.Join(p.root, "test/cluster/node.sh"), &Cluster{}, "")); err != nil {
+		return nil, err
+	}
+	const script = "until systemctl is-active --quiet multi-user.target; do sleep .2; done"
+	_, err := Run(ctx, h, "", "timeout", "60", "sh", "-c", script)
+	return h, err
 }
 
 // AddRoutedHost adds a host at 10.78.0.2/24, behind the router of the other hosts. It is like those of

@@ -375,7 +375,7 @@ func (h *host) removeIPv4(ctx context.Context) error {
 }
 
 func (h *host) routeToPods(node *host) {
-	if h.router != node.router {
+	if h.router != node.router || node.podCIDR == "" {
 		return
 	}
 	if h.ip.Is4() == node.ip.Is4() {

@@ -2,6 +2,7 @@
 # Runs containerd and a kubelet in new mount, PID, UTS, IPC and cgroup namespaces, within the
 # caller's network namespace. Environment: NAME, IP, POD_CIDR (the node's) and CLUSTER_CIDR.
 # A dual-stack node also has IP6, POD_CIDR6 and CLUSTER_CIDR6. On an IPv6-only node, IP and its CIDRs are IPv6.
+# With INIT=systemd, it runs systemd instead of containerd and a kubelet, and needs only NAME.
 # IMAGES_FROM is optional: the init PID of an idle node whose container images this node starts with.
 #
 # It prints the PID of the node's init process once containerd is ready. When standard input closes,
@@ -154,8 +155,41 @@ touch /run/kubelet.enabled
 END
 }
 
+# The host shares the machine's root directory and devices, so systemd must start none of the machine's units.
+# All of these changes go to the host's own mounts and overlays.
+boot_systemd() {
+  local pid units=/usr/lib/systemd/system
+  read -r pid _ </proc/self/stat
+  mount -t proc proc /proc
+  mount_sys
+  mount_files
+  hostname "$NAME"
+  if [ ! -e "$dir/configured" ]; then
+    touch "$dir/configured"
+    [ /lib/systemd -ef /usr/lib/systemd ] # Otherwise, the overlay of /usr would not cover the units.
+    rm -rf /etc/{fairlead,machine-id,sysctl.conf,sysctl.d,systemd/system/*} $units/*.wants /usr/lib/{sysctl.d,systemd/system-generators}
+    md5sum <<<"$NAME" | cut -c-32 >/etc/machine-id
+    echo "$NAME" >/etc/hostname
+    mkdir $units/sysinit.target.wants
+    ln -s ../systemd-{journald,sysctl}.service $units/sysinit.target.wants/
+    ln -s /dev/null /etc/systemd/system/systemd-tmpfiles-setup.service
+    ln -s /dev/null /etc/systemd/system/systemd-remount-fs.service
+  fi
+  mount -t tmpfs tmpfs /var/tmp
+  mount -t tmpfs tmpfs /tmp
+  [ ! -e /dev/console ] || mount --bind /dev/null /dev/console
+  echo "$pid"
+  exec env -i container=other /usr/lib/systemd/systemd --unit=multi-user.target &>/dev/null
+}
+
 init() {
   local pid
+  if [ "${INIT:-}" = systemd ]; then
+    # systemd must have PID 1, but this process must be able to end it.
+    unshare --pid --fork "$0" boot_systemd </dev/null &
+    read -r
+    return
+  fi
   read -r pid _ </proc/self/stat
   mount -t proc proc /proc
   mount_sys

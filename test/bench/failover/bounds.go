@@ -1,6 +1,9 @@
 package main
 
-import "fairlead.dev/fairlead/test/bench/report"
+import (
+	"fairlead.dev/fairlead/test/bench/report"
+	"fairlead.dev/fairlead/test/framework/lan"
+)
 
 // Each entry has a goal and then a limit. Its comment gives the recorded results that the limit
 // follows. Read "Run benchmarks" in CONTRIBUTING.md before you change one.
@@ -47,4 +50,14 @@ var (
 	lossyHubBounds = report.AtMost(4, 4)
 	// The seconds until status names an agent that has stopped, or has lost its API server.
 	agentLostBounds = report.AtMost(90, 90) // 81 and 43
+)
+
+var (
+	// The longest gap of a connected client in seconds, if its API server's host vanishes, or the server loses etcd.
+	apiHostLostBounds = report.AtMost(15, 15)
+	apiEtcdLostBounds = report.AtMost(85, 85)
+	// Each writer can have one request in flight when its connection is reset.
+	writesAtResetBounds = report.AtMost(lan.APIWriters, lan.APIWriters).AllowingZero().AtEverySize()
+	// The seconds from the start of two proxies without the hub until an address answers.
+	coldStartBounds = report.AtMost(30, 30)
 )

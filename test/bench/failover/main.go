@@ -37,7 +37,8 @@ const (
 	addresses     = 1000
 	defaultRounds = 5
 
-	allParts = "gaps,metallb,faults,router,pauses,planned,bgp,direct,hub,lossy-hub,agent,tunnel,envoy,warning,blackhole,flood,quiet,cpu"
+	allParts = "gaps,metallb,faults,router,pauses,planned,bgp,direct,hub,lossy-hub,agent,tunnel,envoy,warning,blackhole,flood,quiet,cpu," +
+		"api-servers,cold-start"
 )
 
 type bench struct {
@@ -123,6 +124,9 @@ func (b *bench) run(parts []string) (err error) {
 			"blackhole":  {b.blackhole, twoWithEnvoy},
 			"flood":      {b.flood, twoWithEnvoy},
 			"quiet":      {b.quiet, twoWithEnvoy},
+
+			"api-servers": {b.apiServers, three},
+			"cold-start":  {b.coldStart, three},
 		}[name]
 		if !ok {
 			return fmt.Errorf("unknown part %q", name)
