@@ -33,7 +33,9 @@ const (
 	causeUnhealthy   disconnectCause = "unhealthy"
 )
 
-// disconnector decides which failed targets lose their open connections, in pools that set DisconnectFailed.
+// disconnector decides which failed targets of control planes lose their open connections. The clients of an
+// API server hold one connection, and never reconnect while the server answers their pings.
+//
 // It uses only this proxy's health checks. A target is disconnected if it has failed for a whole timeout,
 // during which another target has stayed healthy:
 //
@@ -55,7 +57,7 @@ type disconnector struct {
 	due time.Time
 }
 
-// disconnectingTenant holds the pools of a Snapshot that set DisconnectFailed.
+// disconnectingTenant holds the pools of the control planes in a Snapshot.
 type disconnectingTenant struct {
 	snapshot *lb.Snapshot
 	pools    map[lb.PoolID]*disconnectingPool
@@ -123,9 +125,9 @@ func (d *disconnector) trackPools(config *lb.Config) {
 		}
 
 		t := &disconnectingTenant{snapshot: snapshot, pools: map[lb.PoolID]*disconnectingPool{}}
-		for _, pool := range snapshot.Pools {
+		for _, pool := range controlPlanePools(snapshot) {
 			group := snapshot.Groups[pool.Group]
-			if !pool.DisconnectFailed || group == nil {
+			if group == nil {
 				continue
 			}
 			p := &disconnectingPool{Pool: pool, disconnections: map[netip.Addr]disconnection{}}
@@ -136,6 +138,15 @@ func (d *disconnector) trackPools(config *lb.Config) {
 		}
 		d.tenants[id] = t
 	}
+}
+
+func controlPlanePools(s *lb.Snapshot) (pools []*lb.Pool) {
+	for _, f := range s.Frontends {
+		if f.ControlPlane {
+			pools = append(pools, s.PoolsOf(f)...)
+		}
+	}
+	return pools
 }
 
 // inherit copies the history of the targets in group from an earlier version of the pool.

@@ -30,6 +30,12 @@ type serverEvent struct {
 	state          serverState
 }
 
+// serverPort holds the settings of the load balancer in front of the servers.
+type serverPort struct {
+	isControlPlane bool
+	drainTimeout   time.Duration
+}
+
 // serverChecker implements the part of Checker that a disconnector calls.
 type serverChecker struct {
 	Checker
@@ -40,9 +46,9 @@ func (c serverChecker) Detail(p lb.Probe) (health.Detail, bool) { return *c.deta
 
 // disconnectionsOf checks three servers once a second for 20 minutes. It returns each change of the
 // disconnected ones, such as "+1 at 170" or "-1 at 200".
-func disconnectionsOf(pool lb.Pool, events []serverEvent) (changes []string) {
+func disconnectionsOf(port serverPort, events []serverEvent) (changes []string) {
 	start := time.Now()
-	pool.ID, pool.Group, pool.FailOpen = "api", "servers", true
+	pool := lb.Pool{ID: "api", Group: "servers", FailOpen: true, DrainTimeout: port.drainTimeout}
 	pool.Check = lb.Check{Kind: lb.CheckHTTPS, Port: 6443}
 	addressOf := func(server int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(server)}) }
 
@@ -71,8 +77,9 @@ func disconnectionsOf(pool lb.Pool, events []serverEvent) (changes []string) {
 		// Each update has a new Snapshot, as after an unrelated change in the tenant.
 		next := &lb.Config{Health: lb.Health{pool.Check: statuses}}
 		next.Tenants = map[lb.TenantID]*lb.Snapshot{"fleet": {
-			Pools:  map[lb.PoolID]*lb.Pool{pool.ID: &pool},
-			Groups: map[lb.GroupID]*lb.Group{group.ID: group},
+			Frontends: []*lb.Frontend{{Pool: pool.ID, ControlPlane: port.isControlPlane}},
+			Pools:     map[lb.PoolID]*lb.Pool{pool.ID: &pool},
+			Groups:    map[lb.GroupID]*lb.Group{group.ID: group},
 		}}
 		if len(lb.Diff(applied, next).Health) == 0 && !d.poll(applied, now) {
 			continue
@@ -107,50 +114,50 @@ func setServerState(d *health.Detail, state serverState, now time.Time) {
 }
 
 func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
-	controlPlane := lb.Pool{DisconnectFailed: true, DrainTimeout: 70 * time.Second}
+	controlPlane := serverPort{isControlPlane: true, drainTimeout: 70 * time.Second}
 	for _, test := range []struct {
 		name   string
-		pool   lb.Pool
+		port   serverPort
 		events []serverEvent
 		want   []string
 	}{
 		{
 			name:   "a host vanishes and returns",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverUnreachable}, {200, 1, serverReady}},
 			want:   []string{"+1 at 105", "-1 at 200"},
 		},
 		{
 			name:   "a server loses etcd",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}},
 			want:   []string{"+1 at 170"},
 		},
 		{
 			name:   "a server restarts within the drain timeout",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {165, 1, serverReady}},
 		},
 		{
 			name:   "a host vanishes while its server shuts down",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {120, 1, serverUnreachable}},
 			want:   []string{"+1 at 125"},
 		},
 		{
 			name:   "two servers lose etcd together",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {102, 2, serverNotReady}},
 			want:   []string{"+1 at 170", "+2 at 172"},
 		},
 		{
 			name:   "all servers lose etcd",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {101, 2, serverNotReady}, {160, 3, serverNotReady}},
 		},
 		{
 			name: "the proxy loses its own network",
-			pool: controlPlane,
+			port: controlPlane,
 			events: []serverEvent{
 				{100, 1, serverUnreachable}, {101, 2, serverUnreachable}, {102, 3, serverUnreachable},
 				{400, 1, serverReady}, {402, 2, serverReady}, {403, 3, serverReady},
@@ -158,14 +165,14 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 		},
 		{
 			name: "the other servers have no result",
-			pool: controlPlane,
+			port: controlPlane,
 			events: []serverEvent{
 				{0, 2, serverUnchecked}, {0, 3, serverUnchecked}, {100, 1, serverUnreachable},
 			},
 		},
 		{
 			name: "the wait restarts if the only healthy server fails briefly",
-			pool: controlPlane,
+			port: controlPlane,
 			events: []serverEvent{
 				{0, 3, serverUnchecked}, {100, 1, serverNotReady}, {150, 2, serverNotReady}, {155, 2, serverReady},
 			},
@@ -173,7 +180,7 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 		},
 		{
 			name: "a disconnected server may serve again once all have failed",
-			pool: controlPlane,
+			port: controlPlane,
 			events: []serverEvent{
 				{100, 1, serverNotReady}, {300, 2, serverNotReady}, {300, 3, serverNotReady},
 			},
@@ -181,48 +188,48 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 		},
 		{
 			name:   "the clients of a dead server overload the next",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverUnreachable}, {120, 2, serverNotReady}},
 			want:   []string{"+1 at 105"},
 		},
 		{
 			name:   "the clients of a stopped server overload the next before they are reset",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {115, 2, serverNotReady}},
 			want:   []string{"+1 at 170"},
 		},
 		{
 			name:   "an overloaded server is relieved after the first has recovered",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {180, 1, serverReady}, {190, 2, serverNotReady}},
 			want:   []string{"+1 at 170", "-1 at 180", "+2 at 490"},
 		},
 		{
 			name:   "a second server fails much later",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverUnreachable}, {500, 2, serverNotReady}},
 			want:   []string{"+1 at 105", "+2 at 570"},
 		},
 		{
 			name:   "two hosts vanish in a row",
-			pool:   controlPlane,
+			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverUnreachable}, {120, 2, serverUnreachable}},
 			want:   []string{"+1 at 105", "+2 at 125"},
 		},
 		{
 			name:   "without a drain timeout, only an unreachable server is disconnected",
-			pool:   lb.Pool{DisconnectFailed: true},
+			port:   serverPort{isControlPlane: true},
 			events: []serverEvent{{100, 1, serverNotReady}, {100, 2, serverUnreachable}},
 			want:   []string{"+2 at 105"},
 		},
 		{
 			name:   "the targets of a Service keep their connections",
-			pool:   lb.Pool{DrainTimeout: time.Minute},
+			port:   serverPort{drainTimeout: time.Minute},
 			events: []serverEvent{{100, 1, serverNotReady}, {100, 2, serverUnreachable}},
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := disconnectionsOf(test.pool, test.events); !slices.Equal(got, test.want) {
+			if got := disconnectionsOf(test.port, test.events); !slices.Equal(got, test.want) {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
 		})

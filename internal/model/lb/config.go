@@ -210,9 +210,6 @@ type Pool struct {
 	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
 	// no limit.
 	DrainTimeout time.Duration
-	// DisconnectFailed lets the proxy list failed targets in Config.Disconnected. Otherwise, an Unhealthy
-	// target keeps its TCP connections. Data planes ignore the field.
-	DisconnectFailed bool `json:",omitempty"`
 }
 
 // PoolTarget identifies the connections of one Pool to one target address. It is comparable.
@@ -288,7 +285,7 @@ type Frontend struct {
 	// continue on another proxy, so a proxy that shuts down does not wait for them.
 	TunnelEntry bool
 	// ControlPlane is true if the LoadBalancer has that role. The proxy then reports whether the address is
-	// unique on its subnet. Data planes ignore the field.
+	// unique on its subnet, and lists failed targets in Config.Disconnected. Data planes ignore the field.
 	ControlPlane bool
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.

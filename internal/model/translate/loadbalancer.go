@@ -220,8 +220,6 @@ func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPor
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
 		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve && !in.isExternal() && !tenancy.IsTunnelEntry(l),
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
-		// Clients of an API server hold one connection, and never reconnect while the server answers their pings.
-		DisconnectFailed: l.Spec.Role == clusterv1.RoleControlPlane,
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {
 		out.Hash = lb.HashClientIP
