@@ -56,8 +56,11 @@ func (s Status) String() string {
 const (
 	// deadTicks is the number of intervals after which a silent host is dead.
 	deadTicks = 3
-	// slowTicks is the number of intervals between packets to a host that has long been dead.
+	// slowTicks is the number of intervals between probes of a host that has long been dead.
 	slowTicks = 5
+	// slowHeartbeatTicks is the number of intervals between heartbeats to such a host. It is below deadTicks,
+	// because the host may still receive them, and would otherwise find this proxy dead between any two.
+	slowHeartbeatTicks = deadTicks - 1
 	// RejoinTicks is the number of intervals within which a host rejoins the ring once it is reachable.
 	RejoinTicks = 2 * slowTicks
 	// settleTicks limits the wait for peers to install the same ring.
@@ -556,12 +559,12 @@ func (g *Group) Tick(local Local) Result {
 func (g *Group) contactPeers() (send []Packet, probe []netip.Addr) {
 	for _, p := range g.peers {
 		longDead := p.hostSilentTicks > g.ticks(missingAfter)
-		if longDead && p.hostSilentTicks%slowTicks != 0 {
-			continue
-		}
+		isDue := func(interval int) bool { return !longDead || p.hostSilentTicks%interval == 0 }
 
-		send = append(send, g.packetsFor(p)...)
-		if p.silentTicks > 1 && !p.Fenced {
+		if isDue(slowHeartbeatTicks) {
+			send = append(send, g.packetsFor(p)...)
+		}
+		if isDue(slowTicks) && p.silentTicks > 1 && !p.Fenced {
 			probe = append(probe, p.Address)
 		}
 	}

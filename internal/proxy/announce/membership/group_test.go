@@ -22,6 +22,8 @@ type node struct {
 	ring  string
 	// A stopped node's host still answers probes. An unplugged node's does not.
 	stopped, unplugged bool
+	// A muted node receives packets, but its own are lost.
+	muted bool
 }
 
 type network []*node
@@ -79,7 +81,7 @@ func (w network) configure(n *node) {
 func (w network) at(a netip.Addr) *node { return w[a.As4()[3]] }
 
 func (w network) send(from *node, p *Packet) {
-	if to := w.at(p.To); !from.unplugged && !to.unplugged && !to.stopped {
+	if to := w.at(p.To); !from.unplugged && !from.muted && !to.unplugged && !to.stopped {
 		if reply, _ := to.Receive(p.Data); reply != nil {
 			w.send(to, reply)
 		}
@@ -96,7 +98,7 @@ func (w network) tick(times int) {
 			w.send(n, &p)
 		}
 		for _, a := range r.Probe {
-			if !n.unplugged && !w.at(a).unplugged {
+			if to := w.at(a); !n.unplugged && !n.muted && !to.unplugged && !to.muted {
 				n.HostAnswered(a)
 			}
 		}
@@ -127,6 +129,17 @@ func TestDeadHostLosesAddressesAndRelaysBeforeItRegainsThem(t *testing.T) {
 		}
 	}
 	expect(t, w[1], "abc", "bca")
+}
+
+func TestOneWayPartitionDoesNotFlap(t *testing.T) {
+	w := newNetwork(t, "a", "b")
+	w[0].muted = true
+	w.tick(10)
+	for range 600 {
+		w.tick(1)
+		expect(t, w[0], "ab", "ab")
+		expect(t, w[1], "b", "b")
+	}
 }
 
 func TestRestartMovesNothing(t *testing.T) {
