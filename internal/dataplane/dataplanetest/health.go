@@ -37,7 +37,7 @@ func flappingServices() []service {
 func disconnectTarget(w *testEnv, p *proxy, s service) (idle *conn) {
 	s.pool.Check, s.group = quickTCP, "servers"
 	sibling := s
-	sibling.name, sibling.addr = "sibling", vip(2, 80)
+	sibling.name, sibling.addr = "sibling", vip(2, int(s.addr.Port()))
 	apply := func(status lb.HealthStatus, disconnected bool) {
 		config := buildConfig(s, sibling)
 		config.Health = lb.Health{quickTCP: {m(1).Address: status, m(2).Address: lb.Healthy}}
@@ -130,10 +130,15 @@ func healthScenarios() []scenario {
 			name: "DisconnectedTarget", description: "The connections to a failed API server are reset, including idle ones", targets: 2,
 			requires: func() []service { return []service{checkedService(quickTCP)} },
 			run: func(w *testEnv, p *proxy) {
-				idle := disconnectTarget(w, p, web(m(1), m(2)))
-				idle.SetDeadline(time.Now().Add(waitTimeout))
-				if _, err := idle.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-					w.Errorf("reading from the idle connection: %v, want a reset", err)
+				inUserSpace := web(m(1), m(2))
+				inUserSpace.addr = vip(1, 81)
+				inUserSpace.front = lb.Frontend{NeedsSockets: true, AssignAddress: true}
+				for _, s := range []service{web(m(1), m(2)), inUserSpace} {
+					idle := disconnectTarget(w, p, s)
+					idle.SetDeadline(time.Now().Add(waitTimeout))
+					if _, err := idle.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+						w.Errorf("reading from the idle connection to %s: %v, want a reset", s.addr, err)
+					}
 				}
 			},
 		},

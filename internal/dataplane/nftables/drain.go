@@ -363,8 +363,12 @@ func (d *drainTracker) flushUnhealthy(tables *slotTableSet, changes *lb.Changes,
 // resets the target's connections.
 func (d *drainTracker) flushDisconnected(config *lb.Config, changes []lb.DisconnectionChange) {
 	for _, c := range changes {
-		if c.Added {
-			pool := config.Tenants[c.Target.Tenant].Pools[c.Target.Pool]
+		tenant := config.Tenants[c.Target.Tenant]
+		if !c.Added || tenant == nil {
+			continue
+		}
+		// The pool is missing if the proxy forwards its port in user space.
+		if pool := tenant.Pools[c.Target.Pool]; pool != nil {
 			d.flushes[flush{tag: groupKey{c.Target.Tenant, pool.Group}.tag()}] = 0
 		}
 	}
