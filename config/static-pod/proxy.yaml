@@ -18,7 +18,7 @@ spec:
   securityContext:
     seLinuxOptions: {type: spc_t}
   containers:
-  - name: proxy
+  - name: host-proxy
     image: fairlead
     imagePullPolicy: IfNotPresent
     args:

@@ -64,6 +64,11 @@ func checkPrivileges(t *testing.T, manifests string) {
 			"/run/fairlead", "/var/lib/fairlead", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW",
 			"fixed ID", "hostNetwork", "root", "spc_t",
 		},
+		// Without an API server, a static Pod can get its token only from the host.
+		"host-proxy": {
+			"/etc/fairlead", "/run/fairlead", "/var/lib/fairlead", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW",
+			"fixed ID", "hostNetwork", "root", "spc_t",
+		},
 		"envoy": {"/run/fairlead/envoy", "/var/lib/fairlead/envoy-supervisor", "fixed ID", "hostNetwork", "spc_t"},
 		"api-proxy": {
 			"/etc/kubernetes/kubelet.conf", "/var/lib/fairlead-api-proxy", "/var/lib/kubelet/pki",
