@@ -1013,8 +1013,9 @@ spec:
                                 type: string
                               credentialsVersion:
                                 description: |-
-                                  credentialsVersion is any text that changes with the passwords. Proxies acknowledge only Routes, so this
-                                  makes the Route's conditions wait for new passwords too. Agents use the Secret's resource version.
+                                  credentialsVersion is any text that changes with the passwords. The Route's conditions wait until the proxies
+                                  have a RouteCertificate with this value, or a higher number, in its annotation fairlead.dev/credentials-version.
+                                  Agents use the Secret's resource version.
                                 maxLength: 64
                                 type: string
                               realm:

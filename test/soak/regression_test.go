@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -76,4 +77,22 @@ func TestStallAfterSlowEnvoy(t *testing.T) {
 	repair := w.stall()
 	time.Sleep(5 * time.Second)
 	w.must(repair())
+}
+
+// TestRouteWaitsForNewPasswords keeps a new password file from the proxies, while the Route that expects it
+// reaches them. The requesters fail the test if the Route is reported as applied.
+func TestRouteWaitsForNewPasswords(t *testing.T) {
+	const policy = `{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: passwords}, spec: {` +
+		`matchConstraints: {resourceRules: [{apiGroups: [fairlead.dev], apiVersions: ["*"], operations: [UPDATE], resources: [routecertificates]}]}, ` +
+		`validations: [{expression: "%t"}]}}
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: passwords}, ` +
+		`spec: {policyName: passwords, validationActions: [Deny]}}`
+	w := startWorld(t, Topology{Entry: ARP, Targets: Pods, Proxies: 1})
+	w.must(w.Apply(t.Context(), fmt.Sprintf(policy, false)))
+	time.Sleep(3 * time.Second) // The API server loads the policy.
+
+	w.change(Restrictions)
+	time.Sleep(10 * time.Second)
+	w.must(w.Apply(t.Context(), fmt.Sprintf(policy, true)))
+	w.awaitRecovery()
 }

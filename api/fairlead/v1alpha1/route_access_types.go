@@ -11,8 +11,9 @@ type BasicAuth struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Credentials string `json:"credentials"`
-	// credentialsVersion is any text that changes with the passwords. Proxies acknowledge only Routes, so this
-	// makes the Route's conditions wait for new passwords too. Agents use the Secret's resource version.
+	// credentialsVersion is any text that changes with the passwords. The Route's conditions wait until the proxies
+	// have a RouteCertificate with this value, or a higher number, in its annotation fairlead.dev/credentials-version.
+	// Agents use the Secret's resource version.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	CredentialsVersion string `json:"credentialsVersion,omitempty"`

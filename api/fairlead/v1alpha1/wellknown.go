@@ -74,6 +74,9 @@ const (
 	// AnnotationAwaitsPublication is "true" on the hub's copy of a management cluster's LoadBalancer while its
 	// Cluster has no endpoint. The manager can then replace an address that another host has.
 	AnnotationAwaitsPublication = "fairlead.dev/awaits-publication"
+	// AnnotationCredentialsVersion on a RouteCertificate with passwords is the credentialsVersion of the Routes that
+	// expect them. Proxies report a Route as pending while they have an older version.
+	AnnotationCredentialsVersion = "fairlead.dev/credentials-version"
 	// AnnotationForwardingRequest on the LoadBalancer of a Service identifies the settings for which the
 	// agent chose spec.forwarding. The agent chooses again only if they change.
 	AnnotationForwardingRequest = "fairlead.dev/forwarding-request"

@@ -17,6 +17,7 @@ var ownedAnnotations = []string{
 	v1alpha1.AnnotationMultiCluster, // Only the owner of the tenant's object can consent.
 	v1alpha1.AnnotationTakenOver,
 	v1alpha1.AnnotationAwaitsPublication,
+	v1alpha1.AnnotationCredentialsVersion,
 	v1alpha1.AnnotationForwardingRequest,
 	v1alpha1.AnnotationForwardingFallback,
 	v1alpha1.AnnotationProbes,

@@ -149,6 +149,8 @@ type Route struct {
 	OverridesTLS bool
 	// Backends describes the Pools that the Route uses. They are in its tenant's Snapshot.
 	Backends map[PoolID]Backend
+	// PasswordVersions holds the version that the Route expects of each password file, by name. It may lack some.
+	PasswordVersions map[string]string
 }
 
 // Subset returns n of the targets, chosen by rendezvous hashing with the given key. Removing a

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -24,12 +25,28 @@ const maxHashBytes = 512
 type Passwords struct {
 	// Text is the file, as htpasswd writes it.
 	Text string
+	// Version is comparable with those in Route.PasswordVersions. It is empty if the file's author sets none.
+	Version string
 	// Hashes holds the hash of each user. It omits those with an unsupported format or cost.
 	Hashes map[string]string
 
 	// decoys lists the hashes, and the secret key selects one for an unknown user.
 	decoys []string
 	key    [sha256.Size]byte
+}
+
+// IsOlderThan reports whether a Route that expects the given version needs a later update of the file. Versions
+// are normally resource versions, which are ordered. Other texts must be equal. An empty one matches all.
+func (p *Passwords) IsOlderThan(expected string) bool {
+	if p.Version == "" || expected == "" {
+		return false
+	}
+	have, haveErr := strconv.ParseUint(p.Version, 10, 64)
+	want, wantErr := strconv.ParseUint(expected, 10, 64)
+	if haveErr != nil || wantErr != nil {
+		return p.Version != expected
+	}
+	return have < want
 }
 
 // HashFor returns the hash of a user. An unknown name gets that of some user, always the same, so that the

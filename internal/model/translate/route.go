@@ -92,6 +92,8 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 			LoadBalancer: parent.Name,
 			Class:        class.Name,
 			Backends:     map[lb.PoolID]lb.Backend{},
+
+			PasswordVersions: passwordVersions(r),
 		},
 	}
 	model := c.convert()

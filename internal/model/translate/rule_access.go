@@ -15,6 +15,23 @@ import (
 
 const defaultBurstMultiplier = 5
 
+// passwordVersions returns the value of lb.Route.PasswordVersions, which is nil for most Routes.
+func passwordVersions(r *v1alpha1.Route) (versions map[string]string) {
+	for _, host := range r.Spec.VirtualHosts {
+		for i := range host.Rules {
+			auth := host.Rules[i].BasicAuth
+			if auth == nil || auth.CredentialsVersion == "" {
+				continue
+			}
+			if versions == nil {
+				versions = map[string]string{}
+			}
+			versions[auth.Credentials] = auth.CredentialsVersion
+		}
+	}
+	return versions
+}
+
 // convertAuthentication converts the rule's password check and external authenticator. SatisfyAny lets a
 // client pass with only one of those checks or an allowed source range, so it is set only if the rule
 // authenticates.

@@ -58,6 +58,8 @@ type pair struct {
 	Secret string `json:"-"`
 	// Passwords is set instead of Chain and Key for a password file.
 	Passwords string `json:",omitempty"`
+	// PasswordsVersion is that of lb.Passwords.
+	PasswordsVersion string `json:",omitempty"`
 }
 
 // Source follows the hub's certificates.
@@ -141,6 +143,8 @@ func (s *Source) list() (pairs []pair, listed bool) {
 				Key:       []byte(o.Spec.PrivateKey),
 				Secret:    secretOf(o),
 				Passwords: o.Spec.Passwords,
+
+				PasswordsVersion: o.Annotations[v1alpha1.AnnotationCredentialsVersion],
 			})
 		}
 	}
@@ -230,7 +234,7 @@ func (s *Source) currentPairs() []pair {
 		pairs = append(pairs, pair{ID: id, Chain: c.ChainPEM, Key: c.KeyPEM})
 	}
 	for id, file := range s.passwords {
-		pairs = append(pairs, pair{ID: id, Passwords: file.Text})
+		pairs = append(pairs, pair{ID: id, Passwords: file.Text, PasswordsVersion: file.Version})
 	}
 	return pairs
 }

@@ -19,8 +19,9 @@ func (s *Source) updatePasswords(pairs []pair, trusted bool) bool {
 			continue
 		}
 		file := s.passwords[p.ID]
-		if file == nil || trusted && file.Text != p.Passwords {
+		if file == nil || trusted && (file.Text != p.Passwords || file.Version != p.PasswordsVersion) {
 			file = lb.ParsePasswords(p.Passwords)
+			file.Version = p.PasswordsVersion
 		}
 		next[p.ID] = file
 	}

@@ -144,8 +144,11 @@ func copyPasswords(name string, key syncer.Key, secret *v1.Secret) (*v1alpha1.Ro
 
 	return &v1alpha1.RouteCertificate{
 		ObjectMeta: metav1.ObjectMeta{
-			Name:        name,
-			Annotations: map[string]string{v1alpha1.AnnotationOrigin: routing.OriginOf(originSecret, key)},
+			Name: name,
+			Annotations: map[string]string{
+				v1alpha1.AnnotationOrigin:             routing.OriginOf(originSecret, key),
+				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
+			},
 		},
 		Spec: v1alpha1.RouteCertificateSpec{Passwords: passwords},
 	}, nil

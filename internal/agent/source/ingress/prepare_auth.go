@@ -49,8 +49,11 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 	p.CredentialsVersion = secret.ResourceVersion
 	desired := &v1alpha1.RouteCertificate{
 		ObjectMeta: metav1.ObjectMeta{
-			Name:        p.Credentials,
-			Annotations: map[string]string{v1alpha1.AnnotationOrigin: routing.OriginOf(kindSecret, key)},
+			Name: p.Credentials,
+			Annotations: map[string]string{
+				v1alpha1.AnnotationOrigin:             routing.OriginOf(kindSecret, key),
+				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
+			},
 		},
 		Spec: v1alpha1.RouteCertificateSpec{Passwords: passwords},
 	}
