@@ -6,7 +6,7 @@ bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
 capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
-cloud-hub: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:23:26Z","seconds":436}
+cloud-hub: {"commit":"f59fa3dda7442a193f8f2f3b06f5c5f617ed3d0c","result":"passed","date":"2027-01-05T16:10:58Z","seconds":556}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
@@ -43,7 +43,7 @@ services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed"
 simulation: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:12:20Z","seconds":64}
 slow-api: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:01:30Z","seconds":684}
 soak: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:20:28Z","seconds":248}
-tunnel: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:11:15Z","seconds":291}
+tunnel: {"commit":"f59fa3dda7442a193f8f2f3b06f5c5f617ed3d0c","result":"passed","date":"2027-01-05T16:01:05Z","seconds":317}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
 upgrade: {"commit":"ec7cf73bb6288a24c3427effcd19dcdab465d066","result":"passed","date":"2027-01-05T10:05:13Z","seconds":352,"lastFailure":"2027-01-04T13:01:19Z"}
