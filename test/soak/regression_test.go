@@ -60,9 +60,16 @@ func TestSoakRegressions(t *testing.T) {
 				}
 			}
 			w.finish()
-			w.checkRestart(uint64(i))
+			w.checkRestart(randomEdits(uint64(i))...)
 		})
 	}
+}
+
+// TestRestartAfterPoolGainsFamily makes only one edit. Among random ones, a later edit usually triggers the
+// reconciliation that this one may lack.
+func TestRestartAfterPoolGainsFamily(t *testing.T) {
+	w := startWorld(t, Topology{Entry: ARP, Targets: Pods, Proxies: 1})
+	w.checkRestart(edit{kind: "AddressPool", name: "spare", patch: `{"spec": {"ranges": ["10.7.0.1-10.7.0.9", "fd07::1-fd07::9"]}}`})
 }
 
 // TestStallAfterSlowEnvoy starts stalled downloads while the proxies' memory limiters take their longest pause,

@@ -53,9 +53,23 @@ func settings() []setting {
 	}
 }
 
-// checkRestart edits settings at random, and checks that a new manager and new agents write the same results
-// as the ones that saw the edits. It stops the traffic, which the edits may break.
-func (w *world) checkRestart(seed uint64) {
+// edit is a JSON merge patch for an administrator's object.
+type edit struct{ kind, name, patch string }
+
+// randomEdits changes each setting twice, in a random order.
+func randomEdits(seed uint64) (edits []edit) {
+	random := rand.New(rand.NewPCG(seed, 1))
+	all := settings()
+	for _, i := range random.Perm(2 * len(all)) {
+		s := all[i%len(all)]
+		edits = append(edits, edit{kind: s.kind, name: s.name, patch: s.patches[random.IntN(len(s.patches))]})
+	}
+	return edits
+}
+
+// checkRestart applies the edits, and checks that a new manager and new agents write the same results as the
+// ones that saw them. It stops the traffic, which the edits may break.
+func (w *world) checkRestart(edits ...edit) {
 	ctx := w.t.Context()
 	w.stopRequesters()
 	w.must(w.Apply(ctx, `
@@ -69,19 +83,15 @@ func (w *world) checkRestart(seed uint64) {
 		lan.Service("requires", lan.HTTPPort, class, "ipFamilyPolicy: RequireDualStack")+
 		lan.Service("requests", lan.HTTPPort, class, "loadBalancerIP: 10.7.0.8")))
 
-	random := rand.New(rand.NewPCG(seed, 1))
-	all := settings()
-	for _, i := range random.Perm(2 * len(all)) {
+	for _, e := range edits {
 		time.Sleep(editGap)
-		s := all[i%len(all)]
-		patch := s.patches[random.IntN(len(s.patches))]
-		w.note("EDIT: %s %s: %s", s.kind, s.name, patch)
+		w.note("EDIT: %s %s: %s", e.kind, e.name, e.patch)
 
 		object := &unstructured.Unstructured{}
 		object.SetAPIVersion("fairlead.dev/v1alpha1")
-		object.SetKind(s.kind)
-		object.SetName(s.name)
-		w.must(w.API.Patch(ctx, object, client.RawPatch(types.MergePatchType, []byte(patch))))
+		object.SetKind(e.kind)
+		object.SetName(e.name)
+		w.must(w.API.Patch(ctx, object, client.RawPatch(types.MergePatchType, []byte(e.patch))))
 	}
 
 	before := w.settledResults(ctx)

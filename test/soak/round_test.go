@@ -406,7 +406,7 @@ func soak(t *testing.T, seed uint64, duration time.Duration) {
 	}
 	w.finish()
 	if duration >= time.Minute { // The check takes about that long itself.
-		w.checkRestart(seed)
+		w.checkRestart(randomEdits(seed)...)
 	}
 }
 
