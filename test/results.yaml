@@ -1,5 +1,5 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
-announce: {"commit":"6e1565e4573a879e81479429da5fa8239c710c5e","result":"passed","date":"2027-01-05T09:31:21Z","seconds":596,"lastFailure":"2027-01-05T04:47:00Z"}
+announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
 aws: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:47Z","seconds":115}
 bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:01:46Z","seconds":336}
 bootstrap-clouds: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:25Z","seconds":29}
