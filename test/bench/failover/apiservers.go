@@ -12,16 +12,16 @@ import (
 // apiServers measures how long connected clients fail when one of three API servers does, beside HAProxy. The
 // LoadBalancers have the default drain timeout of 70 s. Each fault runs once.
 func (b *bench) apiServers() {
-	const patience, minReads = 2 * time.Minute, 5000
+	const recoveryTimeout, minReads = 2 * time.Minute, 5000
 	servers := value(b.StartAPIServers(b.ctx))
 	haproxy := value(servers.StartHAProxy())
 	measure := func(event func(*lan.APIEndpoint)) (own, other lan.APIResults) {
 		endpoint := value(servers.Expose(b.ctx, "role: ControlPlane"))
 		clients := value(servers.Connect(b.ctx, haproxy))
 		event(endpoint)
-		endpoint.AwaitRecovery(b.ctx, patience)
+		endpoint.AwaitRecovery(b.ctx, recoveryTimeout)
 		must(endpoint.AwaitReads(b.ctx, minReads))
-		clients.AwaitRecovery(b.ctx, patience)
+		clients.AwaitRecovery(b.ctx, recoveryTimeout)
 		own, other = endpoint.Results(), clients.Results()
 
 		clients.Stop()
@@ -33,7 +33,7 @@ func (b *bench) apiServers() {
 	addGaps := func(name string, bounds report.Bounds, cause func()) {
 		own, other := measure(func(*lan.APIEndpoint) { cause() })
 		b.results.Add(name+": longest gap of a client", "s", own.LongestGap.Seconds(), bounds, "")
-		b.results.Note(name+": longest gap with HAProxy", "s", other.LongestGap.Seconds(), fmt.Sprint("the wait ends after ", patience, " more"))
+		b.results.Note(name+": longest gap with HAProxy", "s", other.LongestGap.Seconds(), fmt.Sprint("the wait ends after ", recoveryTimeout, " more"))
 	}
 	addFailures := func(name string, r lan.APIResults) {
 		b.results.AddFailures(name+": failed reads", r.FailedReads, r.Reads, report.None(), "")
