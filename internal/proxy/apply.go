@@ -82,6 +82,11 @@ func (l *loop) apply(ctx context.Context, base *lb.Config, update *report.Update
 
 // install passes a plan to both data planes, and records the rejected layer 4 ports in update.
 func (l *loop) install(ctx context.Context, plan layer4Plan, update *report.Update) error {
+	frontends := slices.Concat(plan.installedChanges.Frontends, plan.installedChanges.HTTPFrontends)
+	if l.o.Announcer != nil && len(frontends) > 0 {
+		l.o.Announcer.Prepare(frontends)
+	}
+
 	rejected, err := l.layer4.install(ctx, plan)
 	if err != nil {
 		return err

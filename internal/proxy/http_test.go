@@ -93,6 +93,7 @@ type fakeAnnouncer struct {
 
 func (*fakeAnnouncer) Start(func() bool) func(Exit)   { return func(Exit) {} }
 func (a *fakeAnnouncer) Changed() <-chan struct{}     { return a.changed }
+func (*fakeAnnouncer) Prepare([]lb.FrontendChange)    {}
 func (*fakeAnnouncer) Freed(netip.Addr)               {}
 func (*fakeAnnouncer) Describe(*v1alpha1.ProxyStatus) {}
 

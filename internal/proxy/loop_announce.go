@@ -26,6 +26,9 @@ type Announcer interface {
 	// Start starts announcing. hubTrusted reports false while the hub may have been restored or
 	// replaced. The caller must call stop before the data plane stops accepting connections.
 	Start(hubTrusted func() bool) (stop func(Exit))
+	// Prepare must be called before a data plane gets changed frontends, because it may add their addresses
+	// to the host.
+	Prepare(changes []lb.FrontendChange)
 	// Apply records the result of a data plane update, and the resource versions of its
 	// configuration. It withdraws unused addresses before it returns, and so before the proxy
 	// confirms their release.

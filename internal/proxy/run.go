@@ -99,13 +99,13 @@ func (p *Proxy) serve(ctx context.Context) (*decommissionRequest, error) {
 
 	var running sync.WaitGroup
 	var loopErr error
+	stopAnnouncer := p.startAnnouncer() // It must have its saved settings before the loop calls it.
 	running.Go(func() {
 		loopErr = l.run(ctx)
 		stop()
 	})
 	running.Go(func() { l.reporter.Run(ctx) })
 	running.Go(func() { report.NewLease(l.reporter).Run(ctx) })
-	stopAnnouncer := p.startAnnouncer()
 
 	request := p.handleRequests(ctx, l)
 

@@ -1,6 +1,7 @@
 package announce
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -122,6 +123,19 @@ func TestRebootedProxyAdvertisesNothingAlone(t *testing.T) {
 		l.settle()
 		if !a.process.coordinator.Announces(remoteAddress) {
 			t.Error("a does not advertise the address beside b")
+		}
+	})
+}
+
+func TestARPIsRestrictedBeforeSavedAddressesAreOnHost(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		assigned := viaLayer2(otherAddress)
+		assigned.AssignAddress = true
+
+		a.newProcess().coordinator.Prepare(frontendChanges(nil, append(a.frontends, viaLayer2(address4), assigned)))
+		if !slices.Equal(a.restricted, []string{"eth1"}) {
+			t.Errorf("ARP is restricted on %v, want only eth1", a.restricted)
 		}
 	})
 }

@@ -148,6 +148,42 @@ func (c *Coordinator) Configure(config *Config) {
 	}
 }
 
+// Prepare keeps the kernel from answering ARP requests for the addresses that a data plane is about to add to
+// the host. Apply would be too late: after a reboot, the host would claim its saved addresses until the data
+// plane has started, even if it was fenced. Prepare ignores errors, which Apply reports.
+func (c *Coordinator) Prepare(changes []lb.FrontendChange) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	links := &c.links
+	if !c.active { // Run reads the links only after the first call to Apply.
+		links = &hostLinks{}
+		links.all, _ = c.host.Links()
+		var interfaces []string
+		if c.config != nil {
+			interfaces = c.config.Pool.Interfaces
+		}
+		links.restrictTo(interfaces)
+	}
+
+	needed := sets.New[link]()
+	for _, change := range changes {
+		f := change.New
+		if f == nil || !f.AssignAddress {
+			continue
+		}
+		r := Route{Address: f.ID.Address, Mode: f.Announce}
+		if l := links.linkFor(r, ""); l != nil && r.usesARP() {
+			needed.Insert(*l)
+		}
+	}
+	for l := range needed {
+		if s := c.subnets.find(l.prefix()); s == nil || !s.arpRestricted {
+			_ = c.host.RestrictARP(l)
+		}
+	}
+}
+
 // Apply records what the data plane serves now. When it returns, this proxy no longer announces
 // the addresses that have neither frontends nor open connections, and Status lists the new routes
 // that it cannot announce.

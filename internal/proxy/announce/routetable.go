@@ -34,8 +34,10 @@ func (r *route) hash() uint64 { return lb.ClientHash(r.Address) + uint64(len(r.M
 
 // kernelWouldAnswer reports whether a proxy's host answers ARP requests for the address until restrictARP.
 func (r *route) kernelWouldAnswer() bool {
-	return r.Mode == lb.AnnounceLayer2 && r.Address.Is4() && r.assigned > 0
+	return r.usesARP() && r.assigned > 0
 }
+
+func (r Route) usesARP() bool { return r.Mode == lb.AnnounceLayer2 && r.Address.Is4() }
 
 // routeTable owns the routes. It counts their frontends, and records which protocol announces each.
 // The Coordinator decides what to announce. Coordinator.mu guards the table and its routes.

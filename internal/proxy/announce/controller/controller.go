@@ -600,6 +600,9 @@ func (c *Controller) countConnections() {
 // Changed implements proxy.Announcer.
 func (c *Controller) Changed() <-chan struct{} { return c.changed }
 
+// Prepare implements proxy.Announcer.
+func (c *Controller) Prepare(changes []lb.FrontendChange) { c.coordinator.Prepare(changes) }
+
 // Apply implements proxy.Announcer.
 func (c *Controller) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
 	c.synced.Store(s.FromHub)
