@@ -82,10 +82,7 @@ func rollOutOnVSphere(l *lab, vCenter *vCenterSimulator) {
 }
 
 func createFromClusterClass(l *lab, vCenter *vCenterSimulator) {
-	r := vCenter.recipe()
-	r.templates = []string{"capv/templates/clusterclass-template.yaml", "capv/templates/cluster-template-topology.yaml"}
-	r.components = []string{"vsphere-clusterclass"}
-	l.applyRecipe(vCenter, "class", r)
+	l.applyRecipe(vCenter, "class", vCenter.classRecipe())
 	l.awaitCluster(1)
 	l.deleteRecipe()
 }
@@ -136,6 +133,14 @@ func serveACMECertificate(l *lab, vCenter *vCenterSimulator) {
 	if authority.verify(l, host).Equal(first) {
 		l.t.Error("the new Machine serves the first certificate")
 	}
+	l.deleteRecipe()
+
+	l.sh("kubectl delete secret " + host + "-tls --ignore-not-found")
+	r = vCenter.classRecipe()
+	r.components = append(r.components, "certificate-clusterclass")
+	l.applyRecipe(vCenter, "acme-class", r)
+	l.awaitCluster(1)
+	authority.verify(l, host)
 	l.deleteRecipe()
 }
 
@@ -248,6 +253,14 @@ func (v *vCenterSimulator) recipe() recipe {
 			"VSPHERE_SSH_AUTHORIZED_KEY": "ssh-ed25519 unused",
 		},
 	}
+}
+
+// classRecipe is like recipe, but uses the provider's ClusterClass.
+func (v *vCenterSimulator) classRecipe() recipe {
+	r := v.recipe()
+	r.templates = []string{"capv/templates/clusterclass-template.yaml", "capv/templates/cluster-template-topology.yaml"}
+	r.components = []string{"vsphere-clusterclass"}
+	return r
 }
 
 func (*vCenterSimulator) virtualMachines(ctx context.Context) (map[string]virtualMachine, error) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -35,8 +36,8 @@ spec:
 	recipes, err := os.ReadDir(recipesDir)
 	kubetest.Must(t, err)
 	for _, recipe := range recipes {
-		if recipe.Name() == "vsphere-clusterclass" {
-			continue // It accepts only the provider's own templates, which TestClusterOnVSphere uses.
+		if strings.HasSuffix(recipe.Name(), "-clusterclass") {
+			continue // These need a provider's ClusterClass, which TestClusterOnVSphere has.
 		}
 		t.Run(recipe.Name(), func(t *testing.T) {
 			cluster := applyRecipe(t, recipe.Name(), template)["Cluster"]

@@ -5,8 +5,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [loadbalancer.yaml]
 patches:
-# The first operation stops the build for a ClusterClass or another control plane provider, whose Machines
-# would get no certificate from the second patch.
+# The first operation stops the build for another control plane provider, whose Machines would get no
+# certificate from the second patch. For a ClusterClass, use the recipe certificate-clusterclass.
 - target: {group: cluster.x-k8s.io, kind: Cluster}
   patch: |
     - {op: test, path: /spec/controlPlaneRef/kind, value: KubeadmControlPlane}
