@@ -12,7 +12,7 @@ import (
 )
 
 // TestSoakRegressions repeats the rounds in which the soak test has found a fault, and the kinds of faults that
-// no other test applies under traffic.
+// no other test applies under traffic. The cases run in turn, because two of them overload two cores.
 func TestSoakRegressions(t *testing.T) {
 	// The result can depend on which party has an address, so a fault applies to both in turn.
 	onBoth := func(action Action, kind Kind) []Fault {
@@ -52,7 +52,6 @@ func TestSoakRegressions(t *testing.T) {
 		faults:   noise,
 	}} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
 			w := startWorld(t, c.topology)
 			for _, f := range c.faults {
 				if !w.play(Round{Faults: []Fault{f}, Changes: Restrictions}) {
