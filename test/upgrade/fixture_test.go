@@ -72,8 +72,10 @@ func start(t *testing.T, dataplane string) *fixture {
 func (s *fixture) startFleet(binary string, tenants int) {
 	s.t.Helper()
 	s.Fleet = kubetest.StartFleet(s.t, envoytest.Enable(fleet.Options{
-		Binary: binary, Dataplane: s.dataplane, Namespaces: s.dataplane == "nftables", HostAddresses: true, Tenants: tenants,
-		OnCrash: func(what string) { s.t.Error(what) },
+		Binary: binary, Dataplane: s.dataplane, Namespaces: true, HostAddresses: true, Tenants: tenants,
+		// As in "Prepare the host". The baseline's listeners have no keepalives, so Envoy replaces their sockets.
+		ProxySysctls: map[string]string{"ipv4/tcp_migrate_req": "1"},
+		OnCrash:      func(what string) { s.t.Error(what) },
 	}))
 	s.tenant = s.Tenants[0]
 }

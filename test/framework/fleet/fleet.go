@@ -46,6 +46,8 @@ type Options struct {
 	// Namespaces runs the nodes, each proxy and each proxy's clients in separate dual-stack network
 	// namespaces, which requires root. By default, everything uses loopback addresses.
 	Namespaces bool
+	// ProxySysctls has further sysctls of the proxies' namespaces, by their path in /proc/sys/net.
+	ProxySysctls map[string]string
 	// HostAddresses lets each proxy serve load balancers on its host's own IP address (--address).
 	// See Proxy.HostRoute.
 	HostAddresses bool
@@ -185,7 +187,7 @@ func Start(ctx context.Context, o Options) (*Fleet, error) {
 
 func (f *Fleet) prepare(context.Context) (err error) {
 	if f.options.Namespaces {
-		f.Network, err = newNamespacedNetwork(f.options.Tenants)
+		f.Network, err = newNamespacedNetwork(f.options.Tenants, f.options.ProxySysctls)
 	} else {
 		f.Network, err = claimNetwork()
 	}

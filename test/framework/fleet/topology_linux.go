@@ -33,7 +33,7 @@ type topology struct {
 
 // newNamespacedNetwork creates the network namespaces and assigns the node addresses of all
 // tenants.
-func newNamespacedNetwork(tenants int) (*Network, error) {
+func newNamespacedNetwork(tenants int, proxySysctls map[string]string) (*Network, error) {
 	w := &topology{network: netns.New(), dials: make(chan struct{}, 2000)}
 	result := &Network{topology: w}
 	w.nodes = w.network.Namespace("nodes")
@@ -64,6 +64,9 @@ func newNamespacedNetwork(tenants int) (*Network, error) {
 		w.nodes.Route(front6+"/64", back6+"2")
 		edge.Sysctl("ipv4/ip_forward", "1")
 		edge.Sysctl("ipv6/conf/all/forwarding", "1")
+		for name, value := range proxySysctls {
+			edge.Sysctl(name, value)
+		}
 		w.edges, w.clients = append(w.edges, edge), append(w.clients, clients)
 	}
 	if err := w.network.Err(); err != nil {

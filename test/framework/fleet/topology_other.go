@@ -13,7 +13,7 @@ import (
 // topology is empty on this platform, because network namespaces require Linux.
 type topology struct{}
 
-func newNamespacedNetwork(int) (*Network, error) {
+func newNamespacedNetwork(int, map[string]string) (*Network, error) {
 	return nil, errors.New("network namespaces need Linux")
 }
 
