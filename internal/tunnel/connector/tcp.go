@@ -138,9 +138,9 @@ func newTCPForwarder(s *stack.Stack, targets *targets, metrics *metrics, shortag
 func (f *tcpForwarder) handle(request *tcp.ForwarderRequest) {
 	alias := flowOf(request.ID()).alias
 	if !f.targets.isOnOwnLane(alias.Addr()) {
-		// This repeats a SYN from before the failover. If the connection were accepted, it would break when the
-		// other connector returns and gets the lane's packets again.
-		request.Complete(true)
+		// The proxy sends the client's next SYN on this connector's lane. If this one were accepted, the connection
+		// would break when the other connector returns and gets its lane's packets again.
+		request.Complete(false)
 		return
 	}
 

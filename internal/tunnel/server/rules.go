@@ -33,6 +33,7 @@ type family struct {
 	secondLane *nft.Set
 	// sameBlock pairs each block with itself, because a rule cannot compare two fields.
 	sameBlock *nft.Set
+	staleSYNs *nft.Set
 }
 
 // newFamily returns the sets and constants that the tunnel's nftables table needs for one IP family. form
@@ -43,6 +44,7 @@ func newFamily(ip nft.IP, form func(netip.Addr) netip.Addr, portUnreachable ...b
 		form:            form,
 		portUnreachable: portUnreachable,
 		secondLane:      ip.AddressSet("second_lane" + ip.Suffix),
+		staleSYNs:       newStaleSYNs(ip),
 		sameBlock: &nft.Set{
 			Name:    "same_block" + ip.Suffix,
 			KeyType: nft.Concat(ip.AddressType, ip.AddressType),
@@ -184,6 +186,7 @@ func (r *rules) chains(config tunnel.ServerConfig, rates *nft.Set) []nft.Chain {
 		choose.Add(f.Match(), f.SNAT(nft.Constant(first...)))
 
 		leave.Add(f.Match(), within(f.Destination(), aliases), notBroadcast(f), drop)
+		addLane.Rules = append(addLane.Rules, f.recordStaleSYNs(first, second)...)
 		addLane.Add(f.Match(), f.Source().Is(first...), nft.Accept())
 		onSecondLane := f.Destination().Bitwise(withoutLane, f.mask(0, laneBit))
 		addLane.Add(f.Match(), f.Source().Is(second...), f.SetDestination(onSecondLane), nft.Accept())
@@ -223,13 +226,15 @@ func (r *rules) replace(config tunnel.ServerConfig, lanes map[netip.Prefix]int) 
 	rates := nft.IPv4().AddressSet("ping_rates")
 	rates.Timeout = time.Minute
 	var sets []*nft.Set
+	dynamicSets := []*nft.Set{rates}
 	for _, f := range r.families {
 		sets = append(sets, f.secondLane, f.sameBlock)
+		dynamicSets = append(dynamicSets, f.staleSYNs)
 	}
 	chains := r.chains(config, rates)
 
 	var b nl.Batch
-	r.table.Replace(&b, append(sets, rates), chains)
+	r.table.Replace(&b, slices.Concat(sets, dynamicSets), chains)
 	for set, elements := range r.elements(lanes) {
 		r.table.AddElements(&b, set, elements)
 	}

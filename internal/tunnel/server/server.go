@@ -388,6 +388,7 @@ func (s *Server) tick() {
 		s.setErr(err)
 		return
 	}
+	s.releaseStaleSYNs()
 
 	_ = s.socket.SetWriteDeadline(time.Now().Add(time.Second))
 	send := func(to netip.Addr, request ping.Request) {

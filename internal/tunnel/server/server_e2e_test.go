@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
@@ -257,6 +258,34 @@ func TestConnectionSurvivesKeyChangesAndRestart(t *testing.T) {
 		l.stopConnector[0]()
 		l.stopConnector[1]()
 		l.await("the target's connection to end", func() bool { return l.open.Load() == 0 })
+	})
+}
+
+func TestReusedPortLeavesFailedConnector(t *testing.T) {
+	inLab(t, func(l *lab) {
+		dialer := net.Dialer{LocalAddr: &net.TCPAddr{Port: 5000}, Timeout: 10 * time.Second}
+		dial := func(alias netip.Addr) *net.TCPConn {
+			c, err := dialer.Dial("tcp", netip.AddrPortFrom(alias, echoPort).String())
+			l.must(err)
+			l.echo(c, 1)
+			return c.(*net.TCPConn)
+		}
+		// In repair mode, a socket closes without a packet, and so leaves its conntrack entry behind.
+		abandon := func(c *net.TCPConn) {
+			socket, err := c.SyscallConn()
+			l.must(err)
+			l.must(socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) }))
+			l.must(errors.Join(err, c.Close()))
+		}
+
+		for _, alias := range l.aliases {
+			abandon(dial(alias))
+		}
+		l.stopConnector[0]()
+		l.await("the failover", func() bool { return len(l.server.Unreachable()["a"]) == 1 })
+		for _, alias := range l.aliases {
+			abandon(dial(alias))
+		}
 	})
 }
 

@@ -76,6 +76,7 @@ func (l *lane) running() bool   { return l.state == ping.Serving || l.state == p
 func (l *lane) reachable() bool { return l.running() && l.waiting < unreachableAfter }
 func (l *lane) late() bool      { return l.waiting >= lateAfter }
 func (l *lane) silent() bool    { return l.waiting >= failOverAfter && l.behind >= failOverLead }
+func (l *lane) failed() bool    { return !l.running() || l.silent() }
 
 func (l *lane) dead() bool {
 	if l.reconnecting {
@@ -257,8 +258,7 @@ func (t *tenant) limitedTargets() (targets []netip.AddrPort) {
 // those TCP connections and continues those UDP flows.
 func (t *tenant) steer() (routes []wgtypes.PeerConfig) {
 	current, standby := &t.lanes[t.selected], &t.lanes[1-t.selected]
-	failed := !current.running() || current.silent()
-	if (failed || standby.isBetterThan(current)) && standby.running() && standby.waiting < failOverAfter {
+	if (current.failed() || standby.isBetterThan(current)) && standby.running() && standby.waiting < failOverAfter {
 		t.selected = 1 - t.selected
 		current.pingNow, standby.pingNow = true, true
 	}

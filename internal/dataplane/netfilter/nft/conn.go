@@ -1,10 +1,12 @@
 package nft
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"golang.org/x/sys/unix"
+	"net/netip"
 	"slices"
 	"strings"
+
+	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"golang.org/x/sys/unix"
 )
 
 // Conn is a connection to nf_tables for code that may never need one. It opens its socket on first use,
@@ -57,6 +59,14 @@ func (c *Conn) Check(b *nl.Batch) error {
 		return err
 	}
 	return c.socket.Check(b)
+}
+
+// DeleteTCPEntry deletes a conntrack entry. See nl.Conn.DeleteTCPEntry.
+func (c *Conn) DeleteTCPEntry(source, destination netip.AddrPort) error {
+	if err := c.connect(); err != nil {
+		return err
+	}
+	return c.socket.DeleteTCPEntry(source, destination)
 }
 
 func (c *Conn) get(kind uint16, family uint8, request nl.Attrs) (reply nl.Attrs, err error) {

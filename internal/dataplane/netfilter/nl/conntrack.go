@@ -48,17 +48,30 @@ func (c *Conn) TCPEntry(client, server netip.AddrPort) (entry TCPEntry, err erro
 		attrTCP, attrTCPState                   = 1, 1
 		statusAssured, stateClose               = 1 << 2, 8
 	)
-	family := byte(unix.AF_INET6)
-	if client.Addr().Is4() {
-		family = unix.AF_INET
-	}
 
 	var request Attrs
 	request.Bytes(attrOriginal|unix.NLA_F_NESTED, Tuple(unix.IPPROTO_TCP, client, server))
-	err = c.Get(Conntrack<<8|messageGet, Header(family, 0), request, HeaderLen, func(_ []byte, a Attrs) {
+	err = c.Get(Conntrack<<8|messageGet, Header(familyOf(client.Addr()), 0), request, HeaderLen, func(_ []byte, a Attrs) {
 		status, state := a.Find(attrStatus), a.Find(attrProtoInfo).Find(attrTCP).Find(attrTCPState)
 		entry.Assured = len(status) == 4 && binary.BigEndian.Uint32(status)&statusAssured != 0
 		entry.Reset = len(state) == 1 && state[0] == stateClose
 	})
 	return entry, err
+}
+
+// DeleteTCPEntry deletes a connection from the default conntrack zone. It returns unix.ENOENT if there is none.
+// source and destination are the addresses of its replies, before any NAT is undone.
+func (c *Conn) DeleteTCPEntry(source, destination netip.AddrPort) error {
+	const messageDelete, attrReply = 2, 2
+
+	var request Attrs
+	request.Bytes(attrReply|unix.NLA_F_NESTED, Tuple(unix.IPPROTO_TCP, source, destination))
+	return c.Do(Conntrack<<8|messageDelete, 0, Header(familyOf(source.Addr()), 0), request)
+}
+
+func familyOf(a netip.Addr) byte {
+	if a.Is4() {
+		return unix.AF_INET
+	}
+	return unix.AF_INET6
 }
