@@ -375,6 +375,11 @@ func (s *session) validate(ctx context.Context, parts []*routePart) error {
 	return s.validate(ctx, parts[len(parts)/2:])
 }
 
+// clientHelloTime is how long a new proxy keeps the filter chains of its predecessor, because an upgrade can replace
+// those of all hosts. A connection that the previous listener has accepted selects one of them when its ClientHello
+// arrives, and Envoy closes it if that chain is gone.
+const clientHelloTime = time.Second
+
 // replaceListeners sends the route tables and listeners, and removes the other listeners. It returns
 // once Envoy has rejected each one or serves it. The tables of removed hosts then answer with status 421.
 func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error {
@@ -419,6 +424,12 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 	isFirstUpdate := s.completed == nil
 	if len(sent) > 0 || len(removed) > 0 || isFirstUpdate {
 		if err := s.awaitListening(ctx); err != nil {
+			return err
+		}
+	}
+
+	if isFirstUpdate && xds.holdsOthers(xds.chains, chains) {
+		if err := xds.serveFor(ctx, clientHelloTime); err != nil {
 			return err
 		}
 	}
@@ -470,9 +481,7 @@ func (s *session) awaitListening(ctx context.Context) error {
 			return err
 		}
 		// Envoy requests the tables and chains of new listeners in the meantime.
-		elapsed := make(chan struct{})
-		time.AfterFunc(delay, func() { close(elapsed) })
-		if err := s.stream.serveUntil(ctx, elapsed); err != nil {
+		if err := s.stream.serveFor(ctx, delay); err != nil {
 			return err
 		}
 		if err := s.stream.settle(ctx); err != nil {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/protobuf/types/known/anypb"
@@ -125,6 +126,13 @@ func (s *stream) serveUntil(ctx context.Context, wake <-chan struct{}) error {
 	}
 }
 
+// serveFor handles requests for the given time.
+func (s *stream) serveFor(ctx context.Context, d time.Duration) error {
+	elapsed := make(chan struct{})
+	time.AfterFunc(d, func() { close(elapsed) })
+	return s.serveUntil(ctx, elapsed)
+}
+
 // settle handles requests until Envoy has answered all responses and the conditions hold.
 func (s *stream) settle(ctx context.Context, conditions ...func() bool) error {
 	for len(s.unanswered) > 0 || slices.ContainsFunc(conditions, func(holds func() bool) bool { return !holds() }) {
@@ -216,6 +224,15 @@ func (s *stream) resend(c *collection, name string) {
 	if r := c.offered[name]; r != nil && c.held[name] == r.Version {
 		s.send(c, []*resource{r}, nil)
 	}
+}
+
+// holdsOthers reports whether Envoy may have any resource of c apart from the given ones.
+func (s *stream) holdsOthers(c *collection, resources []*resource) bool {
+	others := maps.Clone(c.held)
+	for _, r := range resources {
+		delete(others, r.Name)
+	}
+	return len(others) > 0
 }
 
 // retain withdraws all resources except keep. Envoy itself unsubscribes from those that are not

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -291,4 +292,32 @@ func testRestart(e *env) {
 	e.expect("404", "http://removed.test/")
 	await()
 	ping()
+
+	e.checkHandshakeDuringUpgrade(host)
+}
+
+// checkHandshakeDuringUpgrade changes a host's TLS settings during a restart, as a new version can for all hosts.
+// It keeps serving the host other.
+func (e *env) checkHandshakeDuringUpgrade(other *lb.Host) {
+	host := e.host("b.test", e.all("b"))
+	e.apply(other, host)
+	accepted := e.connect(e.secure.Bind)
+	e.restart()
+
+	handshake := make(chan error, 1)
+	go func() {
+		const clientDelay = 200 * time.Millisecond
+		for e.get("https://c.test/").String() != "c" && e.Context().Err() == nil {
+			time.Sleep(20 * time.Millisecond)
+		}
+		time.Sleep(clientDelay)
+		handshake <- tls.Client(accepted, &tls.Config{ServerName: "b.test", InsecureSkipVerify: true}).Handshake()
+	}()
+
+	changed := *host
+	changed.TLS.MinVersion = tls.VersionTLS13
+	e.apply(other, &changed, e.host("c.test", e.all("c")))
+	if err := <-handshake; err != nil {
+		e.Errorf("the handshake of a connection from before the upgrade: %v", err)
+	}
 }
