@@ -2,13 +2,16 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
+	"golang.org/x/sys/unix"
 )
 
 // topology holds the network namespaces of a fleet:
@@ -92,8 +95,25 @@ func (w *topology) dialProxy(number int) traffic.Dial {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		return w.clients[number-1].Dial(ctx, net.Dialer{}, network, address)
+
+		var dialer net.Dialer
+		if traffic.ClientSpeaksFirst(ctx) {
+			dialer.Control = connectOnWrite
+		}
+		return w.clients[number-1].Dial(ctx, dialer, network, address)
 	}
+}
+
+// connectOnWrite uses TCP Fast Open, so that the kernel sends the first bytes right after the handshake, as for a
+// client on an idle host. The test process is often too busy for that, and the baseline of the upgrade test
+// closes connections whose ClientHello is late when it starts.
+func connectOnWrite(_, _ string, socket syscall.RawConn) (err error) {
+	controlErr := socket.Control(func(fd uintptr) {
+		err = errors.Join(
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_FASTOPEN_CONNECT, 1),
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_FASTOPEN_NO_COOKIE, 1))
+	})
+	return errors.Join(controlErr, err)
 }
 
 // clientsPath returns the path of the network namespace of a proxy's clients.

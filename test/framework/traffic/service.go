@@ -70,10 +70,15 @@ func (w *Route) Request(ctx context.Context, path string) (Response, error) {
 // HTTPS returns a route that sends its requests to hostname over TLS, and trusts only the given PEM
 // certificates.
 func (w *Route) HTTPS(hostname string, trusted []byte) Route {
-	dial, config := w.dial(), &tls.Config{ServerName: hostname, RootCAs: x509.NewCertPool()}
+	dial := w.dial()
+	config := &tls.Config{
+		ServerName:       hostname,
+		RootCAs:          x509.NewCertPool(),
+		CurvePreferences: []tls.CurveID{tls.X25519, tls.CurveP256}, // The ClientHello then fits into one packet.
+	}
 	config.RootCAs.AppendCertsFromPEM(trusted)
 	return Route{Name: w.Name, Address: w.Address, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-		raw, err := dial(ctx, network, address)
+		raw, err := dial(context.WithValue(ctx, clientFirstKey{}, true), network, address)
 		if err != nil {
 			return nil, err
 		}
@@ -85,6 +90,11 @@ func (w *Route) HTTPS(hostname string, trusted []byte) Route {
 		return conn, nil
 	}}
 }
+
+type clientFirstKey struct{}
+
+// ClientSpeaksFirst reports whether the caller of a Dial writes before it reads, as a TLS client does.
+func ClientSpeaksFirst(ctx context.Context) bool { return ctx.Value(clientFirstKey{}) != nil }
 
 // Identity identifies the Pod that served a request.
 type Identity struct {
