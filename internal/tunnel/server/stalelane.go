@@ -18,8 +18,8 @@ import (
 // delete an entry, so the rules record such a SYN, and the Server deletes the entry before the client's next try.
 
 const (
-	// staleSYNTimeout lets two ticks see a recorded SYN.
-	staleSYNTimeout = 250 * time.Millisecond
+	// staleSYNTimeout lets at least two ticks see a recorded SYN.
+	staleSYNTimeout = 300 * time.Millisecond
 	// maxStaleSYNs limits the work of one tick.
 	maxStaleSYNs = 1024
 )
