@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
@@ -292,32 +293,34 @@ func testRestart(e *env) {
 	e.expect("404", "http://removed.test/")
 	await()
 	ping()
-
-	e.checkHandshakeDuringUpgrade(host)
 }
 
-// checkHandshakeDuringUpgrade changes a host's TLS settings during a restart, as a new version can for all hosts.
-// It keeps serving the host other.
-func (e *env) checkHandshakeDuringUpgrade(other *lb.Host) {
-	host := e.host("b.test", e.all("b"))
-	e.apply(other, host)
+// TestEnvoyCompletesLateHandshakeDuringUpgrade changes a listener and a host's TLS settings during a restart, as a
+// new version can for all of them.
+func TestEnvoyCompletesLateHandshakeDuringUpgrade(t *testing.T) {
+	e := newEnv(t, startEnvoy(t), 220)
+	host := e.host("a.test", e.all("a"))
+	e.secure.TrustedProxies = &lb.TrustedProxies{ProxyProtocolFrom: prefixes("127.0.0.0/8")}
+	e.apply(host)
 	accepted := e.connect(e.secure.Bind)
+	fmt.Fprint(accepted, "PROXY TCP4 192.0.2.1 203.0.113.80 40000 443\r\n")
 	e.restart()
 
 	handshake := make(chan error, 1)
 	go func() {
 		const clientDelay = 200 * time.Millisecond
-		for e.get("https://c.test/").String() != "c" && e.Context().Err() == nil {
-			time.Sleep(20 * time.Millisecond)
+		for e.get("https://a.test/").String() != "a" && t.Context().Err() == nil {
+			time.Sleep(20 * time.Millisecond) // Only the new listener accepts clients without the PROXY protocol.
 		}
 		time.Sleep(clientDelay)
-		handshake <- tls.Client(accepted, &tls.Config{ServerName: "b.test", InsecureSkipVerify: true}).Handshake()
+		handshake <- tls.Client(accepted, &tls.Config{ServerName: "a.test", InsecureSkipVerify: true}).Handshake()
 	}()
 
 	changed := *host
 	changed.TLS.MinVersion = tls.VersionTLS13
-	e.apply(other, &changed, e.host("c.test", e.all("c")))
+	e.secure.TrustedProxies = nil
+	e.apply(&changed)
 	if err := <-handshake; err != nil {
-		e.Errorf("the handshake of a connection from before the upgrade: %v", err)
+		t.Errorf("the handshake of a connection from before the upgrade: %v", err)
 	}
 }
