@@ -91,7 +91,7 @@ long:
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: soak
   about: The rounds in which the soak test has found faults
-  estimatedMinutes: 18
+  estimatedMinutes: 25
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/soak]
   covers: [internal/model/verdict, internal/proxy/monitor, internal/proxy/announce/membership, internal/manager/controller/externallb,
