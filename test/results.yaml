@@ -18,7 +18,7 @@ demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","da
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:51Z","seconds":47}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
-faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:43:46Z","seconds":1095}
+faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
 gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
