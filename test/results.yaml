@@ -46,5 +46,5 @@ soak: {"commit":"5bccaae7e02ee6b630b8b978d5d999b034a728b6","result":"failed","da
 tunnel: {"commit":"f59fa3dda7442a193f8f2f3b06f5c5f617ed3d0c","result":"passed","date":"2027-01-05T16:01:05Z","seconds":317}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"2c7650d3ce1794c356df61e038f64329adf96405","result":"failed","date":"2027-01-05T18:44:33Z","seconds":452,"lastFailure":"2027-01-05T18:44:33Z"}
+upgrade: {"commit":"520bac7559196c6534a5aa6f608a2aa60f011eaa","result":"passed","date":"2027-01-05T19:23:43Z","seconds":449,"lastFailure":"2027-01-05T18:44:33Z"}
 vsphere: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"failed","date":"2027-01-05T04:50:05Z","seconds":176,"lastFailure":"2027-01-05T04:50:05Z"}
