@@ -36,7 +36,7 @@ oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","
 power-cut: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:03:58Z","seconds":157}
 providers: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:38Z","seconds":104}
 race-sample: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:44:57Z","seconds":70}
-random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
+random-soak: {"commit":"eb07fb9270433f0a4295bd3ea1330c8475fdb457","result":"failed","date":"2027-01-05T20:19:25Z","seconds":777,"lastFailure":"2027-01-05T20:19:25Z"}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:29:10Z","seconds":82}
 services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:48:32Z","seconds":683}
