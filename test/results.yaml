@@ -18,7 +18,7 @@ demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","da
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:51Z","seconds":47}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
-faults: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:43:46Z","seconds":1095}
+faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
 gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
@@ -36,15 +36,15 @@ oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","
 power-cut: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:03:58Z","seconds":157}
 providers: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:27:38Z","seconds":104}
 race-sample: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:44:57Z","seconds":70}
-random-soak: {"commit":"a04b70e80bfc739dc0a8d3aa2a207cd1eee35131","result":"passed","date":"2027-01-04T16:22:30Z","seconds":645}
+random-soak: {"commit":"eb07fb9270433f0a4295bd3ea1330c8475fdb457","result":"failed","date":"2027-01-05T20:19:25Z","seconds":777,"lastFailure":"2027-01-05T20:19:25Z"}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:29:10Z","seconds":82}
 services: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:48:32Z","seconds":683}
 simulation: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:12:20Z","seconds":64}
 slow-api: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:01:30Z","seconds":684}
-soak: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:20:28Z","seconds":248}
+soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"f59fa3dda7442a193f8f2f3b06f5c5f617ed3d0c","result":"passed","date":"2027-01-05T16:01:05Z","seconds":317}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"ec7cf73bb6288a24c3427effcd19dcdab465d066","result":"passed","date":"2027-01-05T10:05:13Z","seconds":352,"lastFailure":"2027-01-04T13:01:19Z"}
+upgrade: {"commit":"520bac7559196c6534a5aa6f608a2aa60f011eaa","result":"passed","date":"2027-01-05T19:23:43Z","seconds":449,"lastFailure":"2027-01-05T18:44:33Z"}
 vsphere: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"failed","date":"2027-01-05T04:50:05Z","seconds":176,"lastFailure":"2027-01-05T04:50:05Z"}
