@@ -62,7 +62,7 @@ func (w *world) recordLoss(x *requester, err error) {
 	w.noteLocked("%s has lost a connection: %v", x, err)
 
 	t := w.trafficOf(x)
-	isDelayed := MayDelay(w.faults, t) && strings.Contains(err.Error(), os.ErrDeadlineExceeded.Error())
+	isDelayed := MayDelay(w.topology, w.faults, t) && strings.Contains(err.Error(), os.ErrDeadlineExceeded.Error())
 	if !w.isStarting && !MayBreak(w.faults, t) && !isDelayed {
 		w.violateLocked(Connected, x.String(), err.Error())
 	}

@@ -327,7 +327,7 @@ func (w *world) recordSuccessLocked(x *requester, began time.Time) {
 	t := w.trafficOf(x)
 	// The proxies do not divide CPU time, and a new password delays the requests that need it.
 	isNoisy := slices.ContainsFunc(w.faults, func(f Fault) bool { return f.Party.Kind == Noisy })
-	mayBeSlow := isNoisy || x.access != unguarded || w.mayFailLocked(t, began) || MayDelay(w.faults, t)
+	mayBeSlow := isNoisy || x.access != unguarded || w.mayFailLocked(t, began) || MayDelay(w.topology, w.faults, t)
 	if time.Since(began) >= retransmitTime && !mayBeSlow {
 		w.tally.retransmitted++
 		w.noteLocked("%s has taken %s", x, time.Since(began).Round(time.Millisecond))
@@ -347,7 +347,7 @@ func (w *world) recordFailureLocked(x *requester, began time.Time, err error) {
 
 	t := w.trafficOf(x)
 	hasLostConnection := hadConnection && MayBreak(w.faults, t)
-	isDelayed := MayDelay(w.faults, t) && traffic.KindOf(err) == traffic.FailureTimeout
+	isDelayed := MayDelay(w.topology, w.faults, t) && traffic.KindOf(err) == traffic.FailureTimeout
 	if !w.mayFailLocked(t, began) && !isDelayed && !hasLostConnection && !x.isTemporary {
 		w.violateLocked(Available, x.String(), details)
 	}

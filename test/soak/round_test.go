@@ -274,7 +274,20 @@ func (w *world) checkRecovered() error {
 	if status := w.status(); !status.Healthy || mentions(status, []string{"edge-", "connector"}) {
 		return errors.New("status says " + status.String())
 	}
-	return w.checkDirect()
+	return errors.Join(w.checkSessions(), w.checkDirect())
+}
+
+// checkSessions fails until the router has a BGP session with each proxy. A proxy reports a lost session only
+// after a grace period, during which the next fault would be a second one.
+func (w *world) checkSessions() error {
+	if w.topology.Entry != BGP {
+		return nil
+	}
+	protocols, err := w.BIRD("show protocols")
+	if err == nil && strings.Count(protocols, "Established") < len(w.Proxies) {
+		return errors.New("the router lacks a BGP session:\n" + protocols)
+	}
+	return err
 }
 
 // checkDirect fails if the Service that is meant to test direct forwarding has fallen back to NAT.

@@ -125,8 +125,24 @@ func MayBreak(faults []Fault, t Traffic) bool {
 }
 
 // MayDelay reports whether the faults may delay packets, so that a client times out. It must get no other error.
-func MayDelay(faults []Fault, t Traffic) bool {
-	return slices.ContainsFunc(faults, func(f Fault) bool { return f.Action == Lose && (f.Other.Kind != Cluster || t.OfCluster) })
+func MayDelay(topology Topology, faults []Fault, t Traffic) bool {
+	losesPackets := func(f Fault) bool { return f.Action == Lose && (f.Other.Kind != Cluster || t.OfCluster) }
+	return slices.ContainsFunc(faults, losesPackets) || topology.Entry == BGP && mayStopAllProxies(topology, faults)
+}
+
+// mayStopAllProxies reports whether the faults can leave no proxy's process running. With BFD, the router then has
+// no route, although the kernels would still forward.
+func mayStopAllProxies(topology Topology, faults []Fault) bool {
+	stopped, restarting := map[Party]bool{}, 0
+	for _, f := range faults {
+		if f.stops(Proxy) {
+			stopped[f.Party] = true
+		}
+		if f.Action == Upgrade {
+			restarting = 1 // An upgrade restarts one proxy at a time.
+		}
+	}
+	return len(stopped) > 0 && len(stopped)+restarting >= topology.Proxies
 }
 
 // exception is a situation in which a rule does not hold.
