@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -50,13 +51,23 @@ func readWrites(r io.Reader, offset int64) ([]Write, int64, error) {
 		if err != nil {
 			return writes, offset, fmt.Errorf("reading audit log: %w", err)
 		}
-		w, err := parseWrite(line)
+		w, err := parseWrite(lastEntry(line))
 		if err != nil {
 			return writes, offset, fmt.Errorf("reading audit log: %w", err)
 		}
 		offset += int64(len(line))
 		writes = append(writes, w)
 	}
+}
+
+// lastEntry removes a partial entry from the start of a line. SIGKILL can interrupt a write to the
+// log at a page boundary, and the restarted API server appends to the same line.
+func lastEntry(line []byte) []byte {
+	start := bytes.LastIndex(line, []byte(`{"kind":"Event","apiVersion":"audit.k8s.io/`))
+	if start < 0 {
+		return line
+	}
+	return line[start:]
 }
 
 func parseWrite(line []byte) (Write, error) {

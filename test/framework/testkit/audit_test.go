@@ -5,6 +5,17 @@ import (
 	"testing"
 )
 
+func TestReadWritesSkipsEntryOfKilledAPIServer(t *testing.T) {
+	const start = `{"kind":"Event","apiVersion":"audit.k8s.io/v1",`
+	log := start + `"verb":"patch","user":{"groups":["system:serv` + start + `"verb":"create"}` + "\n"
+
+	writes, offset, err := readWrites(strings.NewReader(log), 0)
+
+	if err != nil || len(writes) != 1 || writes[0].Verb != "create" || offset != int64(len(log)) {
+		t.Errorf("got %+v, offset %d, error %v, want only the complete entry, and offset %d", writes, offset, err, len(log))
+	}
+}
+
 func TestReadWritesStopsAtPartialLine(t *testing.T) {
 	line := `{"verb":"patch","user":{"username":"jane"},"userAgent":"x","objectRef":{"apiGroup":"apps","resource":"deployments","subresource":"status","namespace":"a","name":"b"},"responseStatus":{"code":200},"stageTimestamp":"2026-01-02T03:04:05.000000Z"}` + "\n"
 	writes, offset, err := readWrites(strings.NewReader(line+line[:20]), 100)
