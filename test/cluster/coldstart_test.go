@@ -55,37 +55,17 @@ func (p *hostPool) followGuide(section string, hosts ...cluster.Host) {
 	g.run("Create the class")
 }
 
-// exposeAPIServer creates the LoadBalancer api for the API server of c.
-func (p *hostPool) exposeAPIServer(c *cluster.Cluster) {
-	p.kubectl(`apply -f - <<END
-apiVersion: fairlead.dev/v1alpha1
-kind: TargetGroup
-metadata: {name: api, labels: {app: api}}
-spec:
-  targets: [{name: control-plane, uid: control-plane, addresses: [%s]}]
----
-apiVersion: cluster.x-k8s.io/v1beta1
-kind: LoadBalancer
-metadata: {name: api}
-spec:
+// serve gives the API server of c an endpoint in the guide's class, and waits until it responds.
+func (p *hostPool) serve(c *cluster.Cluster) {
+	p.served = c
+	p.endpoint = p.exposeAPIServer(c, `
   role: ControlPlane
   className: control-planes
-  selector: {matchLabels: {app: api}}
-  ports: [{port: 6443}]
-  healthCheck: {type: HTTPS, path: /readyz}
-END`, c.Nodes[0].IP())
-	p.kubectl("wait lb/api --for=condition=Ready --timeout=1m")
-
-	p.endpoint = p.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
-	p.served = c
+  healthCheck: {type: HTTPS, path: /readyz}`)
 	p.eventually("the endpoint responds", p.request)
 }
 
-func (p *hostPool) request() error {
-	const script = "kubectl get --raw /version --request-timeout=3s --tls-server-name kubernetes --server https://%s:6443 --kubeconfig %s"
-	_, err := shell(client, fmt.Sprintf(script, p.endpoint, p.served.Kubeconfig))
-	return err
-}
+func (p *hostPool) request() error { return requestAPIServer(p.served, p.endpoint) }
 
 // expectNoFailures sends requests from before action until some seconds after it.
 func (p *hostPool) expectNoFailures(action func()) {
@@ -181,7 +161,7 @@ func TestColdStartWithoutHub(t *testing.T) {
 	macOf := func(h cluster.Host) string { return p.on(h, "cat /sys/class/net/eth0/address") }
 	firstMAC, secondMAC, thirdMAC := macOf(first), macOf(second), macOf(third)
 	p.followGuide("Or start them as static Pods", served.Nodes...)
-	p.exposeAPIServer(served)
+	p.serve(served)
 
 	t.Log("All power returns, but the hub and one proxy stay off.")
 	p.powerOff(p.hubNode, first, second, third)
@@ -195,7 +175,7 @@ func TestColdStartWithoutHub(t *testing.T) {
 	released := p.endpoint
 	p.kubectl("delete lb api --timeout=2m")
 	p.kubectl("wait address/%s --for=delete --timeout=2m", released)
-	p.exposeAPIServer(served)
+	p.serve(served)
 	if p.endpoint != released {
 		t.Fatalf("the new LoadBalancer has %s, want %s", p.endpoint, released)
 	}
@@ -257,7 +237,7 @@ func TestProxyUnderSystemd(t *testing.T) {
 	process := func() string { return p.on(host, "systemctl show --property=MainPID --value fairlead-proxy") }
 
 	p.followGuide("Start the proxies with systemd", host)
-	p.exposeAPIServer(served)
+	p.serve(served)
 
 	t.Log("The running proxy picks up new credentials.")
 	before := process()

@@ -18,9 +18,11 @@ func TestPowerCut(t *testing.T) {
 	h := newTwoNodeHub(t)
 	other, err := h.network.Create(t.Context(), "other", 1)
 	kubetest.Must(t, err)
-	requestAPIServer := h.exposeAPIServer(other)
+	h.kubectl(`patch %s --type merge -p '{"spec": {"allowedConsumers": {"namespaceSelector": {}}}}'`, h.kubectl("get addresspools -o name"))
+	endpoint := h.exposeAPIServer(other, "")
+	request := func() error { return requestAPIServer(other, endpoint) }
 	h.waitForAnnouncers(h.Nodes...)
-	h.eventually("the endpoint responds", requestAPIServer)
+	h.eventually("the endpoint responds", request)
 
 	kubetest.Must(t, errors.Join(h.network.PowerOff(h.controlPlane), h.network.PowerOff(h.worker)))
 	kubetest.Must(t, h.network.PowerOn(h.worker))
@@ -30,7 +32,7 @@ func TestPowerCut(t *testing.T) {
 	})
 	for range 5 {
 		time.Sleep(2 * time.Second)
-		if requestAPIServer() == nil {
+		if request() == nil {
 			t.Fatal("the endpoint responds without the procedure")
 		}
 	}
@@ -42,7 +44,7 @@ func TestPowerCut(t *testing.T) {
 	h.on(h.worker, fmt.Sprintf("cat >/run/proxy.yaml <<'END'\n%sEND", manifest))
 	g := guide{env: h.env, text: string(text), variables: fmt.Sprintf("cd /run\nexport IMAGE=fairlead:latest KUBECONFIG=%s\n", h.Kubeconfig)}
 	g.runOn(h.worker, "Start the proxy")
-	h.eventually("the endpoint responds without the hub", requestAPIServer)
+	h.eventually("the endpoint responds without the hub", request)
 
 	kubetest.Must(t, h.network.PowerOn(h.controlPlane))
 	h.eventually("the hub responds", func() error {
@@ -52,7 +54,7 @@ func TestPowerCut(t *testing.T) {
 	g.runOn(h.worker, "Return to the DaemonSet")
 	for range 30 {
 		time.Sleep(time.Second)
-		kubetest.Must(t, requestAPIServer())
+		kubetest.Must(t, request())
 	}
 	g.run("Check the hub")
 	h.eventually("status shows no problem", func() error {
@@ -60,13 +62,13 @@ func TestPowerCut(t *testing.T) {
 		return err
 	})
 	h.waitForAnnouncers(h.Nodes...)
-	kubetest.Must(t, requestAPIServer())
+	kubetest.Must(t, request())
 }
 
-// exposeAPIServer creates a load balancer for a cluster's API server, and returns a function that sends a request to it.
-func (h twoNodeHub) exposeAPIServer(c *cluster.Cluster) (request func() error) {
-	h.kubectl(`patch %s --type merge -p '{"spec": {"allowedConsumers": {"namespaceSelector": {}}}}'`, h.kubectl("get addresspools -o name"))
-	h.kubectl(`apply -f - <<END
+// exposeAPIServer creates the LoadBalancer api for the API server of c, and returns its address. fields holds
+// further fields of the spec, as lines of YAML that are indented by two spaces.
+func (e env) exposeAPIServer(c *cluster.Cluster, fields string) string {
+	e.kubectl(`apply -f - <<END
 apiVersion: fairlead.dev/v1alpha1
 kind: TargetGroup
 metadata: {name: api, labels: {app: api}}
@@ -79,13 +81,16 @@ metadata: {name: api}
 spec:
   selector: {matchLabels: {app: api}}
   ports: [{port: 6443}]
-END`, c.Nodes[0].IP())
-	h.kubectl("wait lb/api --for=condition=Ready --timeout=1m")
+%s
+END`, c.Nodes[0].IP(), fields)
+	e.kubectl("wait lb/api --for=condition=Ready --timeout=1m")
 
-	address := h.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
-	return func() error {
-		const script = "kubectl get --raw /readyz --request-timeout=3s --tls-server-name kubernetes --server https://%s:6443 --kubeconfig %s"
-		_, err := shell(client, fmt.Sprintf(script, address, c.Kubeconfig))
-		return err
-	}
+	return e.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
+}
+
+// requestAPIServer sends one request from the client to the API server of c, through address.
+func requestAPIServer(c *cluster.Cluster, address string) error {
+	const script = "kubectl get --raw /version --request-timeout=3s --tls-server-name kubernetes --server https://%s:6443 --kubeconfig %s"
+	_, err := shell(client, fmt.Sprintf(script, address, c.Kubeconfig))
+	return err
 }
