@@ -11,8 +11,11 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/ipam"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -32,18 +35,18 @@ type OwnEndpointError struct {
 
 func (e *OwnEndpointError) Error() string {
 	return fmt.Sprintf("the hub's endpoint %s is served by the hub's own proxies (Address %s). "+
-		"This deadlocks after a power cut: the proxies need the API server to start, and the nodes reach it only through the proxies",
+		"This deadlocks after a power cut: a proxy that needs the hub to start or to announce cannot reach it until a proxy serves",
 		e.Server, e.Address)
 }
 
 // OwnEndpointFix tells an administrator how to resolve an OwnEndpointError.
 const OwnEndpointFix = "Serve the hub's API server without this hub, for example with kube-vip, another load balancer or another hub."
 
-// CheckOwnEndpoint returns an *OwnEndpointError if one of the URLs resolves to an address that the hub has
-// allocated. It skips empty URLs and names that do not resolve. It also returns nil if the user may not read
-// Addresses, or if their CRD is missing.
-func CheckOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, servers ...string) error {
-	for _, server := range servers {
+// CheckOwnEndpoint returns an *OwnEndpointError if the URL endpoint, or the one that kubeadm publishes for the
+// hub's nodes, resolves to an address that the hub has allocated. It skips names that do not resolve. It also
+// returns nil if the user may not read Addresses, or if their CRD is missing.
+func CheckOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, endpoint string) error {
+	for _, server := range append([]string{endpoint}, nodeEndpoints(ctx, hub)...) {
 		for _, key := range allocationsOf(ctx, dns, server) {
 			err := hub.Get(ctx, client.ObjectKey{Name: key.Name()}, &v1alpha1.Address{})
 			switch {
@@ -55,6 +58,24 @@ func CheckOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, serv
 		}
 	}
 	return nil
+}
+
+// nodeEndpoints returns the URLs in the ConfigMap cluster-info. It ignores errors, because only kubeadm creates
+// that ConfigMap.
+func nodeEndpoints(ctx context.Context, hub client.Reader) (servers []string) {
+	var info corev1.ConfigMap
+	if err := hub.Get(ctx, client.ObjectKey{Namespace: metav1.NamespacePublic, Name: "cluster-info"}, &info); err != nil {
+		return nil
+	}
+	config, err := clientcmd.Load([]byte(info.Data["kubeconfig"]))
+	if err != nil {
+		return nil
+	}
+
+	for _, cluster := range config.Clusters {
+		servers = append(servers, cluster.Server)
+	}
+	return servers
 }
 
 // allocationsOf returns the allocations that could serve a URL: each of its addresses, and its port on each.

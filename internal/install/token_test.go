@@ -1,6 +1,7 @@
 package install
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -96,6 +97,19 @@ func TestProxyTokenRefusesMissingOrOtherPool(t *testing.T) {
 			_, err := f.hub.ProxyToken(f.ctx, "edge-1", pool, JoinTokenTTL)
 			f.expectRefusal(err, want)
 		}
+	})
+}
+
+func TestHubThatServesItsNodesEndpointIssuesNoToken(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		const kubeconfig = "{apiVersion: v1, kind: Config, clusters: [{cluster: {server: 'https://nodes.example.com:6443'}}]}"
+		f.hubAPI.add(&corev1.ConfigMap{ObjectMeta: named("kube-public", "cluster-info"), Data: map[string]string{"kubeconfig": kubeconfig}})
+		f.hubAPI.add(&v1alpha1.Address{ObjectMeta: named("", "192.0.2.11")})
+		f.hub.dns = fakeDNS{"nodes.example.com": netip.MustParseAddr("192.0.2.11")}
+
+		_, err := f.hub.ProxyToken(f.ctx, "edge-1", "edge", JoinTokenTTL)
+
+		f.expectRefusal(err, "deadlocks after a power cut")
 	})
 }
 

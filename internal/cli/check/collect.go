@@ -33,7 +33,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -117,21 +116,9 @@ func (f *Facts) readComponents(ctx context.Context, h *inspect.Hub) error {
 	return nil
 }
 
-// checkEndpoint sets f.OwnEndpoint. It checks the user's endpoint, and the one that kubeadm publishes for the
-// hub's nodes.
+// checkEndpoint sets f.OwnEndpoint.
 func (f *Facts) checkEndpoint(ctx context.Context, h *inspect.Hub) error {
-	servers := []string{h.Config.Host}
-	var info corev1.ConfigMap
-	// Only kubeadm creates this ConfigMap, and the check works without it.
-	if h.Client.Get(ctx, client.ObjectKey{Namespace: metav1.NamespacePublic, Name: "cluster-info"}, &info) == nil {
-		if config, err := clientcmd.Load([]byte(info.Data["kubeconfig"])); err == nil {
-			for _, cluster := range config.Clusters {
-				servers = append(servers, cluster.Server)
-			}
-		}
-	}
-
-	err := install.CheckOwnEndpoint(ctx, h.Client, net.DefaultResolver, servers...)
+	err := install.CheckOwnEndpoint(ctx, h.Client, net.DefaultResolver, h.Config.Host)
 	if errors.As(err, &f.OwnEndpoint) {
 		return nil
 	}
