@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/install"
 	"fairlead.dev/fairlead/internal/kube/credential"
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // The values of --install.
@@ -68,6 +69,8 @@ func (o *proxyJoinOptions) validate() error {
 		return errors.New("--image: only a static Pod has an image; add --install=static-pod")
 	case o.install == "" && o.zone != "":
 		return errors.New("--zone: needs --install; otherwise, pass the zone to the proxy itself")
+	case len(validation.IsValidLabelValue(o.zone)) > 0:
+		return fmt.Errorf("--zone: %q is not a valid label value; use the value of the Nodes' label topology.kubernetes.io/zone", o.zone)
 	case o.install != "" && o.kubeconfig != install.HostKubeconfig:
 		return fmt.Errorf("--kubeconfig: an installed proxy reads %s; omit the flag", install.HostKubeconfig)
 	}
@@ -97,7 +100,7 @@ func (o *proxyJoinOptions) run(ctx context.Context, in io.Reader, out io.Writer)
 		return fmt.Errorf("writing the kubeconfig: %w", err)
 	}
 	if o.install == "" {
-		host.Progress(fmt.Sprintf("Wrote %s. Start the proxy before %s", o.kubeconfig, token.Expires.UTC().Format(time.RFC3339)))
+		host.Progress(fmt.Sprintf("Wrote %s. Unless the proxy is running, start it before %s", o.kubeconfig, token.Expires.UTC().Format(time.RFC3339)))
 		return nil
 	}
 	host.Progress("Wrote " + o.kubeconfig)

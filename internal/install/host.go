@@ -31,6 +31,13 @@ const (
 	hostSysctls     = "/etc/sysctl.d/90-fairlead.conf"
 )
 
+// A host starts its proxy at boot if one of these files exists.
+const (
+	manifestName       = "fairlead-proxy.yaml"
+	enabledUnit        = "/etc/systemd/system/multi-user.target.wants/fairlead-proxy.service"
+	enabledBuiltinUnit = "/etc/systemd/system/multi-user.target.wants/fairlead-proxy-builtin.service"
+)
+
 // Host installs a proxy that this host starts at boot, even while the hub is down. Its methods can be
 // repeated, and need root. The caller writes HostKubeconfig.
 type Host struct {
@@ -50,6 +57,9 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 	if _, err := os.Stat(filepath.Join(h.root, manifestDir)); err != nil {
 		return fmt.Errorf("finding the directory for static Pods: %w; set --manifest-dir to the kubelet's staticPodPath", err)
 	}
+	if err := h.refuseSecondProxy(enabledUnit, enabledBuiltinUnit); err != nil {
+		return err
+	}
 	pod, err := staticpod.Proxy()
 	if err != nil {
 		return err
@@ -65,7 +75,7 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 	if err != nil {
 		return err
 	}
-	return h.write(filepath.Join(manifestDir, "fairlead-proxy.yaml"), manifest, 0o600)
+	return h.write(filepath.Join(manifestDir, manifestName), manifest, 0o600)
 }
 
 // InstallUnit copies program to /usr/local/bin, writes the unit with its group and settings, turns IPv4
@@ -73,6 +83,9 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 func (h *Host) InstallUnit(ctx context.Context, program string) error {
 	if _, err := os.Stat(filepath.Join(h.root, "/run/systemd/system")); err != nil {
 		return errors.New("this host does not run systemd; on a Kubernetes node, use --install=static-pod")
+	}
+	if err := h.refuseSecondProxy(filepath.Join(DefaultManifestDir, manifestName), enabledBuiltinUnit); err != nil {
+		return err
 	}
 	binary, err := os.ReadFile(program)
 	if err != nil {
@@ -111,6 +124,16 @@ func (h *Host) InstallUnit(ctx context.Context, program string) error {
 		}
 	}
 	h.Progress("Started the unit fairlead-proxy")
+	return nil
+}
+
+// refuseSecondProxy returns an error if one of the files exists. Two proxies cannot share a host.
+func (h *Host) refuseSecondProxy(paths ...string) error {
+	for _, path := range paths {
+		if _, err := os.Lstat(filepath.Join(h.root, path)); err == nil {
+			return fmt.Errorf("%s already starts a proxy on this host; stop that proxy and remove the file, or omit --install", path)
+		}
+	}
 	return nil
 }
 

@@ -98,3 +98,15 @@ func TestHostRefusesProxyThatNothingWouldStart(t *testing.T) {
 		t.Errorf("without a kubelet: %v", err)
 	}
 }
+
+func TestHostRefusesSecondProxy(t *testing.T) {
+	manifest := filepath.Join(DefaultManifestDir, manifestName)
+	h := newTestHost(t, map[string]string{"/run/systemd/system/other.service": "", manifest: "", enabledUnit: ""})
+
+	if err := h.InstallUnit(t.Context(), "fairlead"); err == nil || !strings.Contains(err.Error(), manifest) {
+		t.Errorf("beside a static Pod: %v", err)
+	}
+	if err := h.InstallStaticPod(DefaultManifestDir, testImage); err == nil || !strings.Contains(err.Error(), enabledUnit) {
+		t.Errorf("beside a unit: %v", err)
+	}
+}
