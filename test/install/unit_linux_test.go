@@ -92,8 +92,9 @@ func (h *plainHost) start(t *testing.T, u unit) *testkit.Process {
 	environment := map[string]string{}
 	file, err := os.ReadFile(filepath.Join(h.root, u["EnvironmentFile"]))
 	kubetest.Must(t, err)
-	for line := range strings.Lines(string(file)) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+	defaults := strings.ReplaceAll(u["Environment"], "%H", h.name)
+	for _, assignment := range strings.Fields(defaults + "\n" + string(file)) {
+		key, value, _ := strings.Cut(assignment, "=")
 		environment[key] = value
 	}
 	words := strings.Fields(u["ExecStart"])
