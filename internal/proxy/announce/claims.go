@@ -39,7 +39,7 @@ func (c *Coordinator) AwaitConfirmation() {
 
 	c.awaitsConfirmation = slices.ContainsFunc(c.config.Peers, func(p Peer) bool { return !p.Fenced })
 	if c.awaitsConfirmation {
-		c.log.Info("the host has rebooted; announcing no address until the hub or a peer confirms that this proxy is in service",
+		c.log.Warn("the host has rebooted; announcing no address until the hub or a peer confirms that this proxy is in service",
 			"override", "--start-alone")
 	}
 }
