@@ -414,7 +414,7 @@ long:
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
   sharesMachine: true
-  estimatedMinutes: 20
+  estimatedMinutes: 25
   needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
   packages: [test/capi]
   tests: ClusterOnVSphere

@@ -138,6 +138,17 @@ func serveACMECertificate(l *lab, vCenter *vCenterSimulator) {
 	l.sh("kubectl delete secret " + host + "-tls --ignore-not-found")
 	r = vCenter.classRecipe()
 	r.components = append(r.components, "certificate-clusterclass")
+	// The recipe replaces the template's files, so add the one that the lab's hosts need.
+	r.patches = `patches:
+- target: {kind: ClusterClass}
+  patch: |
+    - {op: test, path: /spec/patches/2/name, value: apiServerCertificate}
+    - op: add
+      path: /spec/patches/2/definitions/0/jsonPatches/-
+      value:
+        op: add
+        path: /spec/template/spec/kubeadmConfigSpec/files/-
+        value: {path: /etc/kubernetes/patches/kubeletconfiguration.yaml, content: 'providerID: "{{ ds.meta_data.provider_id }}"'}`
 	l.applyRecipe(vCenter, "acme-class", r)
 	l.awaitCluster(1)
 	authority.verify(l, host)

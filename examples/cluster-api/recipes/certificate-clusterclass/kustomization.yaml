@@ -43,6 +43,7 @@ patches:
             path: /spec/template/spec/kubeadmConfigSpec/clusterConfiguration/apiServer
             value:
               extraArgs:
+              - {name: shutdown-delay-duration, value: 10s}
               - name: tls-sni-cert-key
                 value: /etc/kubernetes/pki/friendly.crt,/etc/kubernetes/pki/friendly.key
 - target: {group: cluster.x-k8s.io, kind: Cluster}

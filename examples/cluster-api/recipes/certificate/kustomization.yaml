@@ -29,5 +29,6 @@ patches:
         clusterConfiguration:
           apiServer:
             extraArgs:
+            - {name: shutdown-delay-duration, value: 10s}
             - name: tls-sni-cert-key
               value: /etc/kubernetes/pki/friendly.crt,/etc/kubernetes/pki/friendly.key
