@@ -20,6 +20,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/verdict"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/lan"
@@ -247,7 +248,10 @@ func (b *bench) gaps() {
 	routes, own := b.besideKeepalived()
 	var hubDown, many []time.Duration
 
+	// A proxy that restarts while its peers still count on the hub leaves its addresses to them.
+	b.waitForOwner(routes[0], p)
 	must(b.Hub.StopAPIServer(b.ctx))
+	time.Sleep(verdict.LeaseDuration)
 	for range b.rounds {
 		b.waitForOwner(routes[0], p)
 		hubDown = append(hubDown, b.unplug(p, routes)[0])
