@@ -105,7 +105,8 @@ func (l *Lab) sampleHub(ctx context.Context, o *Observation) error {
 	for _, report := range reports.Items {
 		for _, target := range report.Targets {
 			if target.State == v1alpha1.ReportedUnhealthy {
-				o.UnhealthyTargets = appendNew(o.UnhealthyTargets, target.Address+" is unhealthy for "+report.Name)
+				finding := fmt.Sprintf("%s is unhealthy for %s: %s", target.Address, report.Name, target.Message)
+				o.UnhealthyTargets = appendNew(o.UnhealthyTargets, finding)
 			}
 		}
 	}
