@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/health"
@@ -44,6 +45,8 @@ const (
 //	fails in any other way                 the pool's drain timeout; none if that is 0
 //	may be overloaded by another's clients at least overloadTimeout, and half of the targets must be healthy
 //
+// The last row overrides the others, because a server with a full listen queue also answers no handshake.
+//
 // Only the loop's goroutine uses a disconnector.
 type disconnector struct {
 	checker Checker
@@ -66,7 +69,7 @@ type disconnectingTenant struct {
 // disconnectingPool is a pool and its history, which outlasts changes of its settings and targets.
 type disconnectingPool struct {
 	*lb.Pool
-	// disconnections holds the last disconnection of each target that is still in the pool.
+	// disconnections holds the last disconnection of each target, also for some time after it has left the pool.
 	disconnections map[netip.Addr]disconnection
 }
 
@@ -96,7 +99,7 @@ func (d *disconnector) poll(applied *lb.Config, now time.Time) bool {
 
 // update returns the value of Config.Disconnected for config and its health check results.
 func (d *disconnector) update(config *lb.Config, results lb.Health, now time.Time) map[lb.PoolTarget]bool {
-	d.trackPools(config)
+	d.trackPools(config, now)
 	d.due = time.Time{}
 
 	var next map[lb.PoolTarget]bool
@@ -115,7 +118,7 @@ func (d *disconnector) update(config *lb.Config, results lb.Health, now time.Tim
 }
 
 // trackPools updates d.tenants. It reads only the Snapshots that have changed.
-func (d *disconnector) trackPools(config *lb.Config) {
+func (d *disconnector) trackPools(config *lb.Config, now time.Time) {
 	maps.DeleteFunc(d.tenants, func(id lb.TenantID, _ *disconnectingTenant) bool { return config.Tenants[id] == nil })
 
 	for id, snapshot := range config.Tenants {
@@ -132,7 +135,7 @@ func (d *disconnector) trackPools(config *lb.Config) {
 			}
 			p := &disconnectingPool{Pool: pool, disconnections: map[netip.Addr]disconnection{}}
 			if previous != nil && previous.pools[pool.ID] != nil {
-				p.inherit(previous.pools[pool.ID], group)
+				p.inherit(previous.pools[pool.ID], group, now)
 			}
 			t.pools[pool.ID] = p
 		}
@@ -149,11 +152,13 @@ func controlPlanePools(s *lb.Snapshot) (pools []*lb.Pool) {
 	return pools
 }
 
-// inherit copies the history of the targets in group from an earlier version of the pool.
-func (p *disconnectingPool) inherit(previous *disconnectingPool, group *lb.Group) {
-	for _, target := range group.Targets {
-		if last, ok := previous.disconnections[target.Address]; ok {
-			p.disconnections[target.Address] = last
+// inherit copies the history from an earlier version of the pool. Removing a failed target does not relieve the
+// one that its clients moved to, so its entry stays until overloadTimeout has passed for that one.
+func (p *disconnectingPool) inherit(previous *disconnectingPool, group *lb.Group, now time.Time) {
+	for address, last := range previous.disconnections {
+		isInGroup := slices.ContainsFunc(group.Targets, func(t lb.Target) bool { return t.Address == address })
+		if isInGroup || now.Sub(last.reset) < overloadWindow+overloadTimeout {
+			p.disconnections[address] = last
 		}
 	}
 }
@@ -228,16 +233,16 @@ func (p *disconnectingPool) cause(address netip.Addr, state health.Detail, peers
 		return now.Sub(failed) >= timeout && now.Sub(peers.since) >= timeout
 	}
 
-	if !state.UnreachableSince.IsZero() && hasLasted(state.UnreachableSince, unreachableTimeout) {
-		return causeUnreachable
-	}
-	if p.DrainTimeout == 0 || !hasLasted(state.Since, p.DrainTimeout) {
-		return ""
-	}
 	if p.mayBeOverloaded(address, state.Since) && (!hasLasted(state.Since, overloadTimeout) || 2*peers.count < serving) {
 		return ""
 	}
-	return causeUnhealthy
+	if !state.UnreachableSince.IsZero() && hasLasted(state.UnreachableSince, unreachableTimeout) {
+		return causeUnreachable
+	}
+	if p.DrainTimeout > 0 && hasLasted(state.Since, p.DrainTimeout) {
+		return causeUnhealthy
+	}
+	return ""
 }
 
 // mayBeOverloaded reports whether a target became Unhealthy just as the clients of another failed target were

@@ -22,6 +22,7 @@ const (
 	serverNotReady
 	serverUnreachable
 	serverUnchecked
+	serverRemoved
 )
 
 // serverEvent changes the state of server 1, 2 or 3 in the given second of a test.
@@ -65,8 +66,15 @@ func disconnectionsOf(port serverPort, events []serverEvent) (changes []string) 
 		now := start.Add(time.Duration(second) * time.Second)
 		statuses := lb.HealthStatuses{}
 		for _, e := range events {
-			if e.second == second {
-				setServerState(details[addressOf(e.server)], e.state, now)
+			address := addressOf(e.server)
+			switch {
+			case e.second != second:
+			case e.state == serverRemoved:
+				delete(details, address)
+				others := slices.DeleteFunc(slices.Clone(group.Targets), func(t lb.Target) bool { return t.Address == address })
+				group = &lb.Group{ID: group.ID, Targets: others}
+			default:
+				setServerState(details[address], e.state, now)
 			}
 		}
 		for address, state := range details {
@@ -211,10 +219,22 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 			want:   []string{"+1 at 105", "+2 at 570"},
 		},
 		{
-			name:   "two hosts vanish in a row",
+			name:   "two hosts vanish together",
+			port:   controlPlane,
+			events: []serverEvent{{100, 1, serverUnreachable}, {102, 2, serverUnreachable}},
+			want:   []string{"+1 at 105", "+2 at 107"},
+		},
+		{
+			name:   "the clients of a dead server fill the listen queue of the next",
 			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverUnreachable}, {120, 2, serverUnreachable}},
-			want:   []string{"+1 at 105", "+2 at 125"},
+			want:   []string{"+1 at 105"},
+		},
+		{
+			name:   "a dead server is removed while its clients overload the next",
+			port:   controlPlane,
+			events: []serverEvent{{100, 1, serverUnreachable}, {120, 2, serverNotReady}, {130, 1, serverRemoved}},
+			want:   []string{"+1 at 105", "-1 at 130", "+2 at 420"},
 		},
 		{
 			name:   "without a drain timeout, only an unreachable server is disconnected",
