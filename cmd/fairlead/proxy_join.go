@@ -86,25 +86,26 @@ func (o *proxyJoinOptions) run(ctx context.Context, in io.Reader, out io.Writer)
 	if err != nil {
 		return err
 	}
-	host := &install.Host{
-		Name:     o.name,
-		Pool:     credential.ProxyPool(kubeconfig),
-		Zone:     o.zone,
-		Progress: func(step string) { fmt.Fprintf(out, "✓ %s.\n", step) },
-	}
-	if o.install != "" && host.Pool == "" {
-		return errors.New("the token names no pool; create it with the kubectl plugin of this version")
-	}
+	progress := func(step string) { fmt.Fprintf(out, "✓ %s.\n", step) }
 
-	if err := credential.File(o.kubeconfig).Save(ctx, string(kubeconfig)); err != nil {
-		return fmt.Errorf("writing the kubeconfig: %w", err)
-	}
 	if o.install == "" {
-		host.Progress(fmt.Sprintf("Wrote %s. Unless the proxy is running, start it before %s", o.kubeconfig, token.Expires.UTC().Format(time.RFC3339)))
+		if err := credential.File(o.kubeconfig).Save(ctx, string(kubeconfig)); err != nil {
+			return fmt.Errorf("writing the kubeconfig: %w", err)
+		}
+		progress(fmt.Sprintf("Wrote %s. Unless the proxy is running, start it before %s", o.kubeconfig, token.Expires.UTC().Format(time.RFC3339)))
 		return nil
 	}
-	host.Progress("Wrote " + o.kubeconfig)
 
+	host := &install.Host{
+		Name:       o.name,
+		Pool:       credential.ProxyPool(kubeconfig),
+		Zone:       o.zone,
+		Kubeconfig: kubeconfig,
+		Progress:   progress,
+	}
+	if host.Pool == "" {
+		return errors.New("the token names no pool; create it with the kubectl plugin of this version")
+	}
 	if o.install == installStaticPod {
 		return host.InstallStaticPod(o.manifestDir, o.image)
 	}

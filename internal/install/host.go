@@ -10,9 +10,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	staticpod "fairlead.dev/fairlead/config/static-pod"
 	"fairlead.dev/fairlead/config/systemd"
+	"fairlead.dev/fairlead/internal/util/backoff"
 	"sigs.k8s.io/yaml"
 )
 
@@ -38,17 +40,22 @@ const (
 	enabledBuiltinUnit = "/etc/systemd/system/multi-user.target.wants/fairlead-proxy-builtin.service"
 )
 
+// unitStartTime is long enough for a proxy to reject its settings, and for systemd to restart it.
+const unitStartTime = 3 * time.Second
+
 // Host installs a proxy that this host starts at boot, even while the hub is down. Its methods can be
-// repeated, and need root. The caller writes HostKubeconfig.
+// repeated, and need root. They change nothing if they refuse the host.
 type Host struct {
 	// Name and Pool are those of the join token. Zone may be empty.
 	Name, Pool, Zone string
+	// Kubeconfig is the content of HostKubeconfig.
+	Kubeconfig []byte
 	// Progress receives a sentence for each step.
 	Progress func(string)
 
 	// root is prepended to all paths, and run executes a command. Tests replace them.
 	root string
-	run  func(ctx context.Context, command ...string) error
+	run  func(ctx context.Context, command ...string) (output string, _ error)
 }
 
 // InstallStaticPod writes the proxy's manifest into the kubelet's staticPodPath, which must exist. The kubelet
@@ -73,6 +80,10 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 	}
 	manifest, err := yaml.Marshal(pod)
 	if err != nil {
+		return err
+	}
+
+	if err := h.write(HostKubeconfig, h.Kubeconfig, 0o600); err != nil {
 		return err
 	}
 	return h.write(filepath.Join(manifestDir, manifestName), manifest, 0o600)
@@ -101,6 +112,7 @@ func (h *Host) InstallUnit(ctx context.Context, program string) error {
 		content []byte
 		mode    fs.FileMode
 	}{
+		{HostKubeconfig, h.Kubeconfig, 0o600},
 		{hostProgram, binary, 0o755},
 		{hostEnvironment, environment, 0o644},
 		{hostGroups, []byte("# Members can connect through tunnels, so add no user.\ng fairlead-proxy -\n"), 0o644},
@@ -119,11 +131,28 @@ func (h *Host) InstallUnit(ctx context.Context, program string) error {
 		{"systemctl", "enable", "--quiet", "fairlead-proxy"},
 		{"systemctl", "restart", "fairlead-proxy"},
 	} {
-		if err := h.execute(ctx, command); err != nil {
+		if _, err := h.execute(ctx, command...); err != nil {
 			return err
 		}
 	}
+	if err := h.checkUnitKeepsRunning(ctx); err != nil {
+		return err
+	}
 	h.Progress("Started the unit fairlead-proxy")
+	return nil
+}
+
+// checkUnitKeepsRunning returns an error if the proxy exits right after its start, which "systemctl restart"
+// reports as a success.
+func (h *Host) checkUnitKeepsRunning(ctx context.Context) error {
+	backoff.Sleep(ctx, unitStartTime)
+	restarts, err := h.execute(ctx, "systemctl", "show", "--property=NRestarts", "--value", "fairlead-proxy")
+	if err != nil {
+		return err
+	}
+	if restarts != "0" {
+		return fmt.Errorf("the proxy exited after its start; read the cause with journalctl -u fairlead-proxy, and check %s", hostEnvironment)
+	}
 	return nil
 }
 
@@ -187,12 +216,15 @@ func (h *Host) write(path string, content []byte, mode fs.FileMode) error {
 	return nil
 }
 
-func (h *Host) execute(ctx context.Context, command []string) error {
+// execute runs a command, and returns its output without surrounding white space.
+func (h *Host) execute(ctx context.Context, command ...string) (string, error) {
 	if h.run != nil {
 		return h.run(ctx, command...)
 	}
-	if output, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("running %s: %w: %s", strings.Join(command, " "), err, bytes.TrimSpace(output))
+	output, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
+	output = bytes.TrimSpace(output)
+	if err != nil {
+		return "", fmt.Errorf("running %s: %w: %s", strings.Join(command, " "), err, output)
 	}
-	return nil
+	return string(output), nil
 }

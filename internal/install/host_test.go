@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
@@ -17,14 +18,16 @@ type testHost struct {
 	*Host
 	t        *testing.T
 	commands []string
+	// restarts is the output of each command. Only "systemctl show" uses it.
+	restarts string
 }
 
 func newTestHost(t *testing.T, files map[string]string) *testHost {
-	h := &testHost{t: t}
-	h.Host = &Host{Name: "lb-1", Pool: "control-planes", Progress: func(string) {}, root: t.TempDir()}
-	h.run = func(_ context.Context, command ...string) error {
+	h := &testHost{t: t, restarts: "0"}
+	h.Host = &Host{Name: "lb-1", Pool: "control-planes", Kubeconfig: []byte("new"), Progress: func(string) {}, root: t.TempDir()}
+	h.run = func(_ context.Context, command ...string) (string, error) {
 		h.commands = append(h.commands, strings.Join(command, " "))
-		return nil
+		return h.restarts, nil
 	}
 	for path, content := range files {
 		if err := h.write(path, []byte(content), 0o644); err != nil {
@@ -43,6 +46,21 @@ func (h *testHost) read(path string) string {
 	return string(content)
 }
 
+// installUnit calls InstallUnit on a fake clock.
+func (h *testHost) installUnit() (err error) {
+	synctest.Test(h.t, func(t *testing.T) { err = h.InstallUnit(t.Context(), filepath.Join(h.root, "/download/fairlead")) })
+	return err
+}
+
+func TestHostReportsProxyThatExits(t *testing.T) {
+	h := newTestHost(t, map[string]string{"/run/systemd/system/other.service": "", "/download/fairlead": "program"})
+	h.restarts = "2"
+
+	if err := h.installUnit(); err == nil || !strings.Contains(err.Error(), "journalctl") {
+		t.Errorf("got %v, want an error that names the journal", err)
+	}
+}
+
 func TestHostInstallsUnitAndKeepsOtherSettings(t *testing.T) {
 	h := newTestHost(t, map[string]string{
 		"/run/systemd/system/other.service": "",
@@ -50,7 +68,7 @@ func TestHostInstallsUnitAndKeepsOtherSettings(t *testing.T) {
 		hostEnvironment:                     "POOL=edge\nZONE=a\nHTTP_DATAPLANE=envoy",
 	})
 	for range 2 {
-		if err := h.InstallUnit(t.Context(), filepath.Join(h.root, "/download/fairlead")); err != nil {
+		if err := h.installUnit(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -101,12 +119,15 @@ func TestHostRefusesProxyThatNothingWouldStart(t *testing.T) {
 
 func TestHostRefusesSecondProxy(t *testing.T) {
 	manifest := filepath.Join(DefaultManifestDir, manifestName)
-	h := newTestHost(t, map[string]string{"/run/systemd/system/other.service": "", manifest: "", enabledUnit: ""})
+	h := newTestHost(t, map[string]string{"/run/systemd/system/other.service": "", manifest: "", enabledUnit: "", HostKubeconfig: "old"})
 
 	if err := h.InstallUnit(t.Context(), "fairlead"); err == nil || !strings.Contains(err.Error(), manifest) {
 		t.Errorf("beside a static Pod: %v", err)
 	}
 	if err := h.InstallStaticPod(DefaultManifestDir, testImage); err == nil || !strings.Contains(err.Error(), enabledUnit) {
 		t.Errorf("beside a unit: %v", err)
+	}
+	if h.read(HostKubeconfig) != "old" {
+		t.Error("the kubeconfig of the running proxy was replaced")
 	}
 }
