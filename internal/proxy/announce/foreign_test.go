@@ -121,3 +121,45 @@ func TestAddressOfProxyHostIsForeignToAllProxies(t *testing.T) {
 		b.expectForeign(own)
 	})
 }
+
+func TestCutOffProxyDoesNotReportControlPlaneAddressAsUnique(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, b, _ := l.addThree()
+		l.start(viaLayer2(address4))
+		a.isolated = true
+		l.settle()
+
+		endpoint := viaLayer2(address4.Next())
+		endpoint.ControlPlane = true
+		a.serveNew(endpoint)
+		b.serveNew(endpoint)
+		l.settle()
+		if got := a.status().UniqueAddresses; len(got) > 0 {
+			t.Errorf("the proxy that is cut off reports %v as unique", got)
+		}
+		if len(b.status().UniqueAddresses) != 1 {
+			t.Error("the connected proxy does not report the address as unique")
+		}
+
+		a.isolated = false
+		l.settle()
+		if len(a.status().UniqueAddresses) != 1 {
+			t.Error("the proxy does not report the address as unique after its return")
+		}
+	})
+}
+
+func TestOnlyProxyWithoutRouterReportsControlPlaneAddressAsUnique(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		l.start()
+
+		endpoint := viaLayer2(address4)
+		endpoint.ControlPlane = true
+		a.serveNew(endpoint)
+		l.settle()
+		if len(a.status().UniqueAddresses) != 1 {
+			t.Error("the proxy does not report the address as unique")
+		}
+	})
+}

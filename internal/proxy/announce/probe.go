@@ -203,6 +203,10 @@ func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route))
 			d.markDuplicate(r, r.subnet.mac) // A host does not answer its own probes.
 			continue
 		}
+		if r.controlPlane > 0 && d.unserved.Has(r.Address) && r.subnet.group.MayBeCutOff() {
+			r.probe.unanswered = 0 // A control plane cannot change its address later, so it waits for evidence.
+			continue
+		}
 		if r.probe.unanswered >= probeCount {
 			onUnique(r)
 			continue

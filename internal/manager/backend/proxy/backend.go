@@ -171,7 +171,11 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	}
 	s := f.status()
 	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
-	f.requireProbes(&s, b.Tracker.Pool(f.pool))
+	if f.requireProbes(&s, b.Tracker.Pool(f.pool)) {
+		if delay, reported := b.pending.statusDelay(ref, b.Now()); delay > 0 && !reported {
+			return backend.Status{Unchanged: true, RequeueAfter: delay}, nil
+		}
+	}
 	if s.Programmed.OK {
 		s.Ignored = slices.Concat(b.skippedProxies(&f), s.Ignored)
 	}

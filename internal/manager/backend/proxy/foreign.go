@@ -72,13 +72,14 @@ func (b *Backend) syncProbeResults(pool string) {
 // requireProbes keeps a control plane LoadBalancer from being Programmed until a proxy has probed each of its
 // addresses with ARP or NDP. A Programmed address is copied into certificates and kubeconfigs, and cannot be
 // replaced afterward. A probe that found another host also ends the wait, because Degraded then reports it.
-func (f *evaluation) requireProbes(s *backend.Status, proxies []*proxystate.Proxy) {
+// It reports whether the LoadBalancer must wait.
+func (f *evaluation) requireProbes(s *backend.Status, proxies []*proxystate.Proxy) (mustWait bool) {
 	isAddressFailure := func(p proxystate.Problem) bool { return translate.IsAddressFailure(p.Reason) }
 	if !s.Programmed.OK || !f.needsProbes() || slices.ContainsFunc(f.programmed.Degraded, isAddressFailure) {
-		return
+		return false
 	}
 	if !slices.ContainsFunc(proxies, func(p *proxystate.Proxy) bool { return p.Announces && !p.OutOfService }) {
-		return // The network routes the addresses to the proxies.
+		return false // The network routes the addresses to the proxies.
 	}
 
 	unique := proxystate.UniqueAddresses(proxies)
@@ -89,10 +90,11 @@ func (f *evaluation) requireProbes(s *backend.Status, proxies []*proxystate.Prox
 		s.AlreadyProgrammed = false
 		s.RequeueAfter = waitingStatusInterval
 		s.Programmed = backend.Unmet(clusterv1.ReasonWaitingForProxies, fmt.Sprintf(
-			"waiting for a proxy to confirm that no other host has the address %s; "+
-				"if this lasts, upgrade the proxies in pool %s, because older versions do not report it", e.Address, f.pool))
-		return
+			"waiting for a proxy to confirm that no other host has the address %s; if this lasts, check that the proxies "+
+				"in pool %s reach each other or their router, and upgrade them, because older versions do not confirm it", e.Address, f.pool))
+		return true
 	}
+	return false
 }
 
 // needsProbes reports whether the LoadBalancer's addresses are announced by ARP or NDP, and may be about to

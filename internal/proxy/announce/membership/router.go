@@ -110,3 +110,13 @@ func (g *Group) watchRouter(address netip.Addr) (probeIsDue bool) {
 	}
 	return true
 }
+
+// MayBeCutOff reports whether this host hears neither its router nor a peer, although it may have peers or has
+// heard the router before. The silence of any other host on the subnet then proves nothing.
+func (g *Group) MayBeCutOff() bool {
+	if g.router.answers() || slices.ContainsFunc(g.peers, (*peer).isHeard) {
+		return false
+	}
+	mayHavePeers := !g.discovered || slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.Fenced })
+	return mayHavePeers || g.router.hasAnswered
+}
