@@ -139,3 +139,20 @@ func TestARPIsRestrictedBeforeSavedAddressesAreOnHost(t *testing.T) {
 		}
 	})
 }
+
+func TestARPIsRestrictedOnInterfaceThatAwaitsItsAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a, _, _ := l.addThree()
+		a.removeLink(subnet4)
+		assigned := viaLayer2(address4)
+		assigned.AssignAddress = true
+
+		coordinator := a.newProcess().coordinator
+		coordinator.Configure(l.configFor(a))
+		coordinator.AwaitConfirmation()
+		coordinator.Prepare(frontendChanges(nil, append(a.frontends, assigned)))
+		if !slices.Equal(a.restricted, []string{"eth0"}) {
+			t.Errorf("ARP is restricted on %v, want only eth0", a.restricted)
+		}
+	})
+}

@@ -167,16 +167,28 @@ func (c *Coordinator) Prepare(changes []lb.FrontendChange) {
 	}
 
 	needed := sets.New[link]()
+	lacksSubnet := false
 	for _, change := range changes {
 		f := change.New
 		if f == nil || !f.AssignAddress {
 			continue
 		}
 		r := Route{Address: f.ID.Address, Mode: f.Announce}
-		if l := links.linkFor(r, ""); l != nil && r.usesARP() {
+		if !r.usesARP() {
+			continue
+		}
+		if l := links.linkFor(r, ""); l != nil {
 			needed.Insert(*l)
+		} else {
+			lacksSubnet = true
 		}
 	}
+	if lacksSubnet && c.awaitsConfirmation {
+		// After a reboot, the kernel also answers on an interface that is still waiting for its address.
+		interfaces, _ := c.host.Interfaces()
+		needed.Insert(links.awaitingAddress(interfaces)...)
+	}
+
 	for l := range needed {
 		if s := c.subnets.find(l.prefix()); s == nil || !s.arpRestricted {
 			_ = c.host.RestrictARP(l)

@@ -56,6 +56,10 @@ func (p *process) Links() ([]link, error) {
 	return slices.Clone(p.node.links), p.node.faults[listLinks]
 }
 
+func (p *process) Interfaces() ([]link, error) {
+	return []link{{index: 2, name: "eth0"}, {index: 3, name: "eth1"}}, nil
+}
+
 func (p *process) Handshakes(_ link, mac string, _ netip.AddrPort) (int, error) {
 	defer p.lock()()
 	for _, n := range p.node.lan.nodes {

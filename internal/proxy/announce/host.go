@@ -17,6 +17,8 @@ import (
 type host interface {
 	// Links returns the host's subnets.
 	Links() ([]link, error)
+	// Interfaces returns a link without an address for each Ethernet interface.
+	Interfaces() ([]link, error)
 	// WatchLinks sets changed whenever the result of Links may have changed.
 	WatchLinks(changed *atomic.Bool) (stop func(), err error)
 	HasDefaultRoute(family) bool

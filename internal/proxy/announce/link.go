@@ -151,6 +151,12 @@ func (h *hostLinks) fallback(f family) *link {
 	return firstLinkOn(h.layer2, f, h.interfaces...)
 }
 
+// awaitingAddress returns those of the interfaces that the ProxyPool allows, and that have no IPv4 address.
+func (h *hostLinks) awaitingAddress(interfaces []link) []link {
+	hasAddress := func(l link) bool { return firstLinkOn(h.all, ipv4, l.name) != nil }
+	return slices.DeleteFunc(allowedLinks(interfaces, h.interfaces), hasAddress)
+}
+
 // current returns the present state of a link. It returns nil if the link is gone, or if neither
 // layer 2 nor BGP may use it.
 func (h *hostLinks) current(previous link, bgpInterface string) *link {

@@ -51,19 +51,39 @@ func (linuxHost) Links() ([]link, error) {
 			return nil, fmt.Errorf("reading the interface of %s: %w", address, err)
 		}
 
-		attrs := device.Attrs()
-		if len(attrs.HardwareAddr) != macLength || attrs.RawFlags&unix.IFF_NOARP != 0 {
-			continue
+		if l, ok := ethernetLink(device); ok {
+			l.address = address
+			links = append(links, l)
 		}
-		links = append(links, link{
-			address: address,
-			index:   attrs.Index,
-			name:    attrs.Name,
-			mac:     attrs.HardwareAddr.String(),
-			up:      attrs.RawFlags&unix.IFF_LOWER_UP != 0,
-		})
 	}
 	return links, nil
+}
+
+func (linuxHost) Interfaces() ([]link, error) {
+	devices, err := rtnetlink.LinkList()
+	if err != nil {
+		return nil, fmt.Errorf("listing the host's interfaces: %w", err)
+	}
+
+	var links []link
+	for _, device := range devices {
+		if l, ok := ethernetLink(device); ok {
+			links = append(links, l)
+		}
+	}
+	return links, nil
+}
+
+// ethernetLink returns a link without an address, and reports whether the device uses ARP on Ethernet.
+func ethernetLink(device rtnetlink.Link) (l link, ok bool) {
+	attrs := device.Attrs()
+	l = link{
+		index: attrs.Index,
+		name:  attrs.Name,
+		mac:   attrs.HardwareAddr.String(),
+		up:    attrs.RawFlags&unix.IFF_LOWER_UP != 0,
+	}
+	return l, len(attrs.HardwareAddr) == macLength && attrs.RawFlags&unix.IFF_NOARP == 0
 }
 
 // stableAddress converts an address, and reports whether peers on its subnet can rely on it.

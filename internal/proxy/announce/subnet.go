@@ -140,7 +140,7 @@ func (c *Coordinator) ensureSubnet(l link) *subnet {
 	c.subnets.add(s)
 	c.openResponder(s)
 	c.joinGroup(s)
-	c.log.Info("announcing on a subnet", "interface", s.name, "subnet", s.prefix().String())
+	c.log.Info("joining a subnet", "interface", s.name, "subnet", s.prefix().String())
 	return s
 }
 
