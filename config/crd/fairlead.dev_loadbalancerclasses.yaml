@@ -377,10 +377,14 @@ spec:
                   pool:
                     description: |-
                       pool is the name of the proxy pool that serves this class. A Proxy joins a pool through its
-                      spec.pool.
+                      spec.pool. This field is immutable, because an allocated address stays with its proxy pool.
                     maxLength: 63
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: 'pool is immutable, because the other proxies would
+                        not serve the allocated addresses: create another LoadBalancerClass'
+                      rule: self == oldSelf
                   sourceIP:
                     description: |-
                       sourceIP selects whether targets see the client's address. By default, a Service with

@@ -50,6 +50,7 @@ func changes() []change {
 		{"ownerID changed", "fairlead.dev/v1alpha1 DNSZone", `{zone: a, ownerID: a, allow: [], externalDNS: {}}`, `{zone: a, ownerID: b, allow: [], externalDNS: {}}`, "ownerID is immutable"},
 		{"ranges changed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/25]}`, ""},
 		{"hooksOnly name changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: b}}}`, "spec.hooksOnly.infrastructureRef: Invalid value: infrastructureRef is immutable: create another LoadBalancerClass"},
+		{"proxy pool of a class changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{proxy: {pool: edge}, addressPools: [a]}`, `{proxy: {pool: core}, addressPools: [a]}`, "pool is immutable"},
 		{"hooksOnly removed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{proxy: {pool: edge}, addressPools: [public]}`, "hooksOnly cannot be removed"},
 		{"hooksOnly group changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {apiGroup: g.example, kind: K, name: a}}}`, "infrastructureRef is immutable"},
 		{"service replaced by hooksOnly", "fairlead.dev/v1alpha1 LoadBalancerClass", `{service: {type: ClusterIP}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, ""},

@@ -36,9 +36,10 @@ const (
 // ClassProxy implements LoadBalancers with Fairlead proxies.
 type ClassProxy struct {
 	// pool is the name of the proxy pool that serves this class. A Proxy joins a pool through its
-	// spec.pool.
+	// spec.pool. This field is immutable, because an allocated address stays with its proxy pool.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="pool is immutable, because the other proxies would not serve the allocated addresses: create another LoadBalancerClass"
 	Pool string `json:"pool"`
 	// announce selects how clients find the proxies: through ARP and NDP (Layer2), through routes
 	// that the proxies advertise (BGP), or through routes that you configure (None). The proxy hosts'

@@ -105,10 +105,10 @@ func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outco
 	switch {
 	case len(f.allocation.Entries) == 0:
 		return backend.AwaitingAddress()
+	case f.allocation.Reason == clusterv1.ReasonNotServed: // The address belongs to another proxy pool.
+		return backend.Unmet(f.allocation.Reason, f.allocation.Message)
 	case f.alreadyProgrammed:
 		return backend.Met(clusterv1.ReasonProgrammed, "")
-	case f.allocation.Reason == clusterv1.ReasonNotServed:
-		return backend.Unmet(f.allocation.Reason, f.allocation.Message)
 	case f.waitingMessage != "" && isWaitingForProxies(f):
 		return backend.Unmet(clusterv1.ReasonWaitingForProxies, f.waitingMessage)
 	case len(p.Waiting) > 0:

@@ -125,6 +125,10 @@ func TestDescribe(t *testing.T) {
 			healthy(published(metav1.ConditionFalse, clusterv1.ReasonNotPrimary)),
 			"EndpointPublished=False/NotPrimary Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected",
 		},
+		"the class was recreated with another proxy pool": {healthy(func(f *evaluation) {
+			f.alreadyProgrammed = true
+			f.allocation.Reason, f.allocation.Message = clusterv1.ReasonNotServed, "The proxy pool has changed."
+		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected"},
 		"requested address in use": {healthy(func(f *evaluation) {
 			f.allocation.Reason, f.allocation.Message = clusterv1.ReasonAddressInUse, "The address is in use."
 		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/AddressInUse"},
