@@ -221,8 +221,9 @@ spec:
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
-                  class's. Without either, control plane Machines are probed at /readyz on the API server's
-                  port, other TCP targets with a TCP connection, and UDP and SCTP ports not at all.
+                  class's. Without either, a load balancer with the role ControlPlane probes /readyz on the API
+                  server's port, if its targets are Machines or that port is 6443. Other TCP targets are probed
+                  with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
                   additionalStatusCodes:
                     description: additionalStatusCodes lists HTTP status codes that
@@ -1150,8 +1151,9 @@ spec:
               healthCheck:
                 description: |-
                   healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
-                  class's. Without either, control plane Machines are probed at /readyz on the API server's
-                  port, other TCP targets with a TCP connection, and UDP and SCTP ports not at all.
+                  class's. Without either, a load balancer with the role ControlPlane probes /readyz on the API
+                  server's port, if its targets are Machines or that port is 6443. Other TCP targets are probed
+                  with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
                   additionalStatusCodes:
                     description: additionalStatusCodes lists HTTP status codes that

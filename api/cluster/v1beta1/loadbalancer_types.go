@@ -392,8 +392,9 @@ type LoadBalancerSpec struct {
 	// +listMapKey=protocol
 	Ports []Port `json:"ports,omitempty"`
 	// healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
-	// class's. Without either, control plane Machines are probed at /readyz on the API server's
-	// port, other TCP targets with a TCP connection, and UDP and SCTP ports not at all.
+	// class's. Without either, a load balancer with the role ControlPlane probes /readyz on the API
+	// server's port, if its targets are Machines or that port is 6443. Other TCP targets are probed
+	// with a TCP connection, and UDP and SCTP ports not at all.
 	// +optional
 	HealthCheck *HealthCheck `json:"healthCheck,omitempty"`
 	// failOpen sends traffic to all targets when all of them are unhealthy. Defaults to true.

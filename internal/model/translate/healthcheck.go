@@ -119,17 +119,12 @@ func forTenant(c lb.Check, namespace string) lb.Check {
 	return c
 }
 
-// targetsAPIServers reports whether the targets of l are control plane Machines.
-func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
-	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
-}
-
-// apiServerPort returns the port on which the targets of l run the API server, or 0 if they are not control
-// plane Machines or l has no TCP port. It is 6443 if a port forwards to that. Otherwise it is the target of
-// the endpoint's port, or else of the first TCP port. The default health check of all TCP ports of l requests
-// /readyz on this port.
+// apiServerPort returns the port on which the targets of l run the API server, or 0 if l is not for a control
+// plane. It is 6443 if a TCP port forwards to that. Otherwise, only Machines are known to run an API server: the
+// result is then the target of the endpoint's port, or else of the first TCP port. The default health check of
+// all TCP ports of l requests /readyz on this port.
 func apiServerPort(l *clusterv1.LoadBalancer) uint16 {
-	if !targetsAPIServers(l) {
+	if l.Spec.Role != clusterv1.RoleControlPlane {
 		return 0
 	}
 
@@ -147,6 +142,9 @@ func apiServerPort(l *clusterv1.LoadBalancer) uint16 {
 		if l.Spec.Endpoint != nil && l.Spec.Endpoint.Port == p.Port {
 			ofEndpoint = target
 		}
+	}
+	if targetKind(l) != kindMachine {
+		return 0
 	}
 	return portNumber(cmp.Or(ofEndpoint, first))
 }

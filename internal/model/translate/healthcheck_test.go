@@ -114,19 +114,22 @@ func TestAllControlPlanePortsFollowAPIServer(t *testing.T) {
 	}
 }
 
-func TestTargetsAPIServers(t *testing.T) {
+func TestAPIServerPortDependsOnRoleAndTargets(t *testing.T) {
 	for name, c := range map[string]struct {
 		role    clusterv1.Role
 		cluster string
-		want    bool
+		port    int32
+		want    uint16
 	}{
-		"a control plane's Machines":     {clusterv1.RoleControlPlane, "prod", true},
-		"a control plane's TargetGroups": {clusterv1.RoleControlPlane, "", false},
-		"a workload's Machines":          {clusterv1.RoleWorkload, "prod", false},
-		"Machines of no role":            {"", "prod", false},
+		"a control plane's Machines":                  {clusterv1.RoleControlPlane, "prod", 443, 443},
+		"a control plane's TargetGroups on port 6443": {clusterv1.RoleControlPlane, "", 6443, 6443},
+		"a control plane's TargetGroups on any other": {clusterv1.RoleControlPlane, "", 8132, 0},
+		"a workload's Machines":                       {clusterv1.RoleWorkload, "prod", 6443, 0},
+		"Machines of no role":                         {"", "prod", 6443, 0},
 	} {
-		if got := targetsAPIServers(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: c.role, ClusterName: c.cluster}}); got != c.want {
-			t.Errorf("%s: %t", name, got)
+		spec := clusterv1.LoadBalancerSpec{Role: c.role, ClusterName: c.cluster, Ports: []clusterv1.Port{{Port: c.port}}}
+		if got := apiServerPort(&clusterv1.LoadBalancer{Spec: spec}); got != c.want {
+			t.Errorf("%s: got port %d, want %d", name, got, c.want)
 		}
 	}
 }
@@ -148,7 +151,7 @@ func TestProviderHealthCheck(t *testing.T) {
 		"control plane":                   {role: clusterv1.RoleControlPlane, cluster: "prod", want: "HTTPS:6443/readyz"},
 		"control plane with TCP ports":    {role: clusterv1.RoleControlPlane, cluster: "prod", ports: []clusterv1.Protocol{"", clusterv1.ProtocolTCP}, want: "HTTPS:6443/readyz"},
 		"control plane with a UDP port":   {role: clusterv1.RoleControlPlane, cluster: "prod", ports: []clusterv1.Protocol{"", clusterv1.ProtocolUDP}},
-		"control plane with TargetGroups": {role: clusterv1.RoleControlPlane},
+		"control plane with TargetGroups": {role: clusterv1.RoleControlPlane, want: "HTTPS:6443/readyz"},
 		"workload":                        {role: clusterv1.RoleWorkload, cluster: "prod"},
 	} {
 		l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: c.role, ClusterName: c.cluster, HealthCheck: c.own}}
