@@ -101,16 +101,22 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	if c := translate.EndpointPublishFailure(req.LoadBalancer); c != nil {
 		fail(c.Reason, c.Message)
 	}
+	degradedReason, degradedMessage := degraded(req, b)
+	// Users pass the address of a control plane to kubeadm once it is Ready. A later conflict is only Degraded.
+	wasReady := meta.IsStatusConditionTrue(s.Conditions, clusterv1.ConditionReady)
+	if req.LoadBalancer.Spec.Role == clusterv1.RoleControlPlane && degradedReason == clusterv1.ReasonDuplicateAddress && !wasReady {
+		fail(degradedReason, degradedMessage)
+	}
 	if cause == nil {
 		set(clusterv1.ConditionReady, yes, clusterv1.ReasonReady, "")
 	} else {
 		set(clusterv1.ConditionReady, no, cause.Reason, cause.Message)
 	}
-	if reason, message := degraded(req, b); b.Programmed.OK && !rejected && reason != "" {
+	if b.Programmed.OK && !rejected && degradedReason != "" {
 		for i := range req.Groups {
-			message = translate.WithoutAliases(message, req.Groups[i].Spec.Targets)
+			degradedMessage = translate.WithoutAliases(degradedMessage, req.Groups[i].Spec.Targets)
 		}
-		set(clusterv1.ConditionDegraded, yes, reason, message)
+		set(clusterv1.ConditionDegraded, yes, degradedReason, degradedMessage)
 	} else {
 		set(clusterv1.ConditionDegraded, no, clusterv1.ReasonAsExpected, "")
 	}

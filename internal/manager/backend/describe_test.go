@@ -7,6 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/proxystate"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -82,5 +84,25 @@ func TestDescribeReportsWeightedBackendWithoutTargets(t *testing.T) {
 				t.Errorf("got %q (%s), want %q", reason, message, c.want)
 			}
 		})
+	}
+}
+
+func TestControlPlaneDoesNotBecomeReadyOnDuplicateAddress(t *testing.T) {
+	l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}}
+	isReadyWith := func(problems ...proxystate.Problem) bool {
+		met := Met(clusterv1.ReasonProgrammed, "")
+		l.Status = Describe(&Request{LoadBalancer: l}, Status{Allocated: met, Programmed: met, Ignored: problems})
+		return meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionReady)
+	}
+	duplicate := proxystate.Problem{Reason: clusterv1.ReasonDuplicateAddress, Message: "another host answers"}
+
+	if isReadyWith(duplicate) {
+		t.Error("a new control plane is Ready although another host has its address")
+	}
+	if !isReadyWith() {
+		t.Error("the control plane is not Ready after the other host has gone")
+	}
+	if !isReadyWith(duplicate) {
+		t.Error("a later conflict, which any host can forge, makes the control plane unready")
 	}
 }

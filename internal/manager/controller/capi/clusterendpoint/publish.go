@@ -205,8 +205,8 @@ func sameEndpointState(a, b rules.LoadBalancer) bool {
 // verifyAddress returns why the address of l must not become a Cluster's endpoint yet, and when to check
 // again. It returns "" and 0 if the address is final.
 func (r *Reconciler) verifyAddress(ctx context.Context, l *clusterv1.LoadBalancer) (string, time.Duration) {
-	// Only with this role does Programmed mean that no other host has the address. updateLoadBalancers sets it,
-	// which triggers another reconcile.
+	// Only with this role does Programmed mean that the address was probed, so that Degraded would report another
+	// host. updateLoadBalancers sets the role, which triggers another reconcile.
 	if l.Spec.Role != clusterv1.RoleControlPlane {
 		return "its spec.role is not set yet", 0
 	}
