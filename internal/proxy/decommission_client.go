@@ -260,6 +260,9 @@ func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.
 	defer timeout.Stop()
 	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
+	if countClosing(dp.Observe()) > 0 {
+		o.Logger.Info("waiting for open connections to close, or for their drain timeouts", "limit", o.Timeout)
+	}
 	for finished := false; !finished && countClosing(dp.Observe()) > 0; {
 		select {
 		case <-timeout.C:
