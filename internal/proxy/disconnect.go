@@ -168,10 +168,9 @@ func (d *disconnector) updatePool(tenant lb.TenantID, p *disconnectingPool, grou
 	var failed []lb.Target
 	serving := 0
 	for _, target := range group.Targets {
-		if target.Draining {
-			continue // Its drain timeout applies.
+		if !target.Draining {
+			serving++
 		}
-		serving++
 		if results.Status(p.Check, target.Address) == lb.Unhealthy {
 			failed = append(failed, target)
 		}
@@ -197,6 +196,9 @@ func (d *disconnector) updatePool(tenant lb.TenantID, p *disconnectingPool, grou
 		}
 
 		out = append(out, target.Address)
+		if target.Draining {
+			continue // In every rollout, the host of a draining target is turned off.
+		}
 		p.disconnections[target.Address] = disconnection{failed: state.Since, reset: now}
 		d.metrics.disconnections.WithLabelValues(string(cause)).Inc()
 		d.log.Warn("resetting the connections to a failed API server, so that its clients reconnect to a healthy one",

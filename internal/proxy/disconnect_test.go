@@ -23,6 +23,7 @@ const (
 	serverUnreachable
 	serverUnchecked
 	serverRemoved
+	serverDraining
 )
 
 // serverEvent changes the state of server 1, 2 or 3 in the given second of a test.
@@ -73,6 +74,9 @@ func disconnectionsOf(port serverPort, events []serverEvent) (changes []string) 
 				delete(details, address)
 				others := slices.DeleteFunc(slices.Clone(group.Targets), func(t lb.Target) bool { return t.Address == address })
 				group = &lb.Group{ID: group.ID, Targets: others}
+			case e.state == serverDraining:
+				group = &lb.Group{ID: group.ID, Targets: slices.Clone(group.Targets)}
+				group.Targets[e.server-1].Draining = true
 			default:
 				setServerState(details[address], e.state, now)
 			}
@@ -151,6 +155,18 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 			port:   controlPlane,
 			events: []serverEvent{{100, 1, serverNotReady}, {120, 1, serverUnreachable}},
 			want:   []string{"+1 at 125"},
+		},
+		{
+			name:   "a host vanishes during a drain, and another server fails later",
+			port:   controlPlane,
+			events: []serverEvent{{100, 1, serverDraining}, {110, 1, serverUnreachable}, {130, 2, serverNotReady}},
+			want:   []string{"+1 at 115", "+2 at 200"},
+		},
+		{
+			name:   "a drain does not restart the wait",
+			port:   controlPlane,
+			events: []serverEvent{{100, 1, serverNotReady}, {140, 1, serverDraining}},
+			want:   []string{"+1 at 170"},
 		},
 		{
 			name:   "two servers lose etcd together",
@@ -253,5 +269,21 @@ func TestProxyDisconnectsFailedAPIServers(t *testing.T) {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
 		})
+	}
+}
+
+func TestOnlyControlPlanesCheckDrainingTargets(t *testing.T) {
+	pool := &lb.Pool{ID: "api", Group: "servers", Check: lb.Check{Kind: lb.CheckHTTPS, Port: 6443}}
+	group := &lb.Group{ID: pool.Group, Targets: []lb.Target{{Address: netip.MustParseAddr("10.0.0.1"), Draining: true}}}
+
+	for _, isControlPlane := range []bool{true, false} {
+		probes := probesOf(&lb.Snapshot{
+			Frontends: []*lb.Frontend{{Pool: pool.ID, ControlPlane: isControlPlane}},
+			Pools:     map[lb.PoolID]*lb.Pool{pool.ID: pool},
+			Groups:    map[lb.GroupID]*lb.Group{group.ID: group},
+		})
+		if isChecked := len(probes) > 0; isChecked != isControlPlane {
+			t.Errorf("control plane: %t, but the draining target is checked: %t", isControlPlane, isChecked)
+		}
 	}
 }

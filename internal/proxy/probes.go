@@ -7,7 +7,7 @@ import (
 )
 
 // probeTracker computes the probes that a Config needs. A probe is one health check of one target
-// address; draining targets are not probed. The result is cached for each tenant until the tenant's
+// address; see probesOf. The result is cached for each tenant until the tenant's
 // configuration changes.
 type probeTracker struct {
 	tenants map[lb.TenantID]tenantProbes
@@ -65,20 +65,28 @@ type groupCheck struct {
 }
 
 // probesOf returns the health checks that the proxy must run for a tenant, as distinct pairs of a check and a
-// target address. Draining targets are not checked.
+// target address. Draining targets are checked only for control planes, whose disconnector needs the results.
 func probesOf(t *lb.Snapshot) map[lb.Probe]struct{} {
 	out := map[lb.Probe]struct{}{}
 	done := make(map[groupCheck]bool)
 	for _, pool := range t.Pools {
 		g := t.Groups[pool.Group]
 		gc := groupCheck{pool.Group, pool.Check}
-		if g == nil || done[gc] || pool.Check.Kind == lb.CheckNone || pool.Check.Kind == "" {
+		if g == nil || done[gc] || !isCheckEnabled(pool.Check) {
 			continue
 		}
 		done[gc] = true
 		for i := range g.Targets {
 			if m := &g.Targets[i]; !m.Draining {
 				out[lb.Probe{Check: pool.Check, Address: m.Address}] = struct{}{}
+			}
+		}
+	}
+
+	for _, pool := range controlPlanePools(t) {
+		if g := t.Groups[pool.Group]; g != nil && isCheckEnabled(pool.Check) {
+			for _, target := range g.Targets {
+				out[lb.Probe{Check: pool.Check, Address: target.Address}] = struct{}{}
 			}
 		}
 	}
