@@ -52,7 +52,7 @@ type APIResults struct {
 // newClient returns a client with its own connection from a host to an endpoint.
 func (s *APIServers) newClient(from *netns.Namespace, to netip.AddrPort) (_ *corev1client.CoreV1Client, closeConnections func(), _ error) {
 	dialer := connrotation.NewDialer(func(ctx context.Context, network, address string) (net.Conn, error) {
-		return from.Dial(ctx, net.Dialer{}, network, address)
+		return from.Dial(ctx, net.Dialer{KeepAlive: 30 * time.Second}, network, address) // Like client-go's own dialer.
 	})
 	config := s.plane.RESTConfig()
 	config.Host = "https://" + to.String()
