@@ -6,7 +6,7 @@ bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
 capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
-cloud-hub: {"commit":"f59fa3dda7442a193f8f2f3b06f5c5f617ed3d0c","result":"passed","date":"2027-01-05T16:10:58Z","seconds":556}
+cloud-hub: {"commit":"746cfbcb5cd6bb51496327715f2f0b3a2b2261ef","result":"passed","date":"2027-01-06T06:50:31Z","seconds":469}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
 cold-start: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:50:15Z","seconds":565}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
