@@ -8,7 +8,7 @@ capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","da
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"746cfbcb5cd6bb51496327715f2f0b3a2b2261ef","result":"passed","date":"2027-01-06T06:50:31Z","seconds":469}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
-cold-start: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:50:15Z","seconds":565}
+cold-start: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:50:06Z","seconds":426}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
 conformance-newest: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:13:47Z","seconds":407}
@@ -26,7 +26,7 @@ haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed",
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
 http-neighbors: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:26:37Z","seconds":222}
 ingress: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:30:08Z","seconds":203}
-install: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T04:59:18Z","seconds":729}
+install: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:42:59Z","seconds":740}
 integration: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:27Z","seconds":36}
 ipv6: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:02:46Z","seconds":75}
 kine: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:04Z","seconds":54}
@@ -34,7 +34,7 @@ limits: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","
 neighbors: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:28Z","seconds":292}
 next-version: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:31:38Z","seconds":181,"lastFailure":"2027-01-05T06:46:25Z"}
 oldest: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:11:59Z","seconds":281}
-power-cut: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:03:58Z","seconds":157}
+power-cut: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"failed","date":"2027-01-06T07:55:59Z","seconds":353,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:52:38Z","seconds":143}
 race-sample: {"commit":"63f0d91de07b106c550777e5bd5ae76d66ef5616","result":"passed","date":"2027-01-04T21:44:57Z","seconds":70}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
@@ -48,4 +48,4 @@ tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
 upgrade: {"commit":"520bac7559196c6534a5aa6f608a2aa60f011eaa","result":"passed","date":"2027-01-05T19:23:43Z","seconds":449,"lastFailure":"2027-01-05T18:44:33Z"}
-vsphere: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"failed","date":"2027-01-05T21:54:25Z","seconds":1660,"lastFailure":"2027-01-05T21:54:25Z"}
+vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
