@@ -1,5 +1,6 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
+api-servers: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T07:59:18Z","seconds":197}
 aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:15:20Z","seconds":501}
 bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:01:46Z","seconds":336}
 bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:54:02Z","seconds":84}
@@ -13,7 +14,7 @@ conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"pass
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
 conformance-newest: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:13:47Z","seconds":407}
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
-dataplane: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:04:30Z","seconds":32}
+dataplane: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T07:59:56Z","seconds":38}
 dead-peers: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:01:21Z","seconds":122}
 demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:23:21Z","seconds":171}
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
@@ -47,5 +48,5 @@ soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","da
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"520bac7559196c6534a5aa6f608a2aa60f011eaa","result":"passed","date":"2027-01-05T19:23:43Z","seconds":449,"lastFailure":"2027-01-05T18:44:33Z"}
+upgrade: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T08:06:35Z","seconds":397,"lastFailure":"2027-01-05T18:44:33Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
