@@ -10,18 +10,19 @@ work=bin/site-build
 
 if [[ ! -e $venv/installed ]]; then
   echo "installing Zensical"
-  if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || ! python3 -m venv "$venv"; then
-    echo "the site needs Python 3.11 or later; run: sudo apt-get install --no-install-recommends python3-venv" >&2
-    exit 1
+  if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))'; then
+    echo "Python 3.15 or later is not in PATH, so trying to install it" >&2
+    PATH=$(hack/thirdparty/conda.sh python 3.15 python):$PATH
   fi
+  python3 -m venv "$venv"
   "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --no-deps --only-binary :all: \
     --requirement hack/site/requirements.txt
   touch "$venv/installed"
 fi
 
-if ! type node npm &>/dev/null; then
-  echo "node or npm is not in PATH, so trying to install Node.js" >&2
-  PATH=$(hack/thirdparty/conda.sh nodejs 22 nodejs):$PATH
+if ! type node npm &>/dev/null || (($(node -p 'parseInt(process.versions.node)') < 26)); then
+  echo "Node.js 26 or later with npm is not in PATH, so trying to install it" >&2
+  PATH=$(hack/thirdparty/conda.sh nodejs 26 nodejs):$PATH
 fi
 
 # Usage: add_package NAME@VERSION SHA256 DIR FILE...
@@ -51,10 +52,11 @@ rm -rf "$work" bin/site
 mkdir -p "$work/pages/assets"
 cp -r hack/site/overrides "$work"
 cp -r hack/site/{search,site.css} internal/cli/dashboard/assets/logo.svg "$work/pages/assets"
-# Without a copy in the site, Zensical's theme loads Mermaid from a CDN.
-add_package mermaid@11.16.0 ff48c94a0a0458b377a5187ad01407184d2a182e6476c2015b7068ff58355fae \
+# Without a copy in the site, Zensical's theme loads Mermaid from a CDN. The theme selects
+# the major version.
+add_package mermaid@12.4.1 451500a73f3f24f6c973ba489dd12cdefa393511d14c3425037b5ba022a34dd6 \
   mermaid dist/mermaid.min.js LICENSE
-add_package minisearch@7.2.0 cb3b8126a3ea65d6b387787294f0792b0ea4a40b70f8f37688066a5638e0218a \
+add_package minisearch@7.3.0 0a6204557f38083dd1c91d31add517e155d46e3ce27ae0a10bc52ec5442d4275 \
   search/minisearch dist/es/index.js LICENSE.txt
 add_package stemmer@2.0.1 e94a3698cc7c6efcd2a9f29e94868c64c03416e86a1eea355bb3e5b059608900 \
   search/stemmer index.js license
