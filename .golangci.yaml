@@ -16,6 +16,8 @@ linters:
       - {path: _test\.go$, linters: [depguard]}
       # The paths have no anchor, because cached results can come from another checkout.
       - {path: '_test\.go$|test/framework/|internal/dataplane/host/host(addr|ports)/', linters: [forbidigo], text: AddAddress}
+      # Gateway API 1.7 deprecates this field, but the routes of every supported release can have it.
+      - {linters: [staticcheck], text: 'RouteRule\)\.SessionPersistence is deprecated'}
   settings:
     forbidigo:
       analyze-types: true

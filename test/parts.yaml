@@ -330,7 +330,7 @@ long:
   needs: [cluster-images, conformance-suite]
   packages: [test/cluster]
   tests: ^TestConformance$
-  covers: &gateway [internal/agent/source/gateway, internal/agent/routing, hack/thirdparty/conformance]
+  covers: &gateway [internal/agent/source/gateway, internal/agent/routing, internal/kube/gatewayapi, hack/thirdparty/conformance]
 - name: conformance-experimental
   about: The same suite on the experimental channel
   sharesMachine: true
@@ -338,13 +338,6 @@ long:
   packages: [test/cluster]
   tests: ExperimentalConformance
   covers: *gateway
-- name: conformance-newest
-  about: The suite's HTTP tests with the CRDs of the newest Gateway API
-  sharesMachine: true
-  needs: [cluster-images, newest-gateway-api]
-  packages: [test/cluster]
-  tests: NewestCRDs
-  covers: [internal/kube/gatewayapi]
 - name: services
   about: Kubernetes' own LoadBalancer tests
   sharesMachine: true

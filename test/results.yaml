@@ -12,7 +12,6 @@ cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed",
 cold-start: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:50:06Z","seconds":426}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
-conformance-newest: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:13:47Z","seconds":407}
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
 dataplane: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T07:59:56Z","seconds":38}
 dead-peers: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:01:21Z","seconds":122}

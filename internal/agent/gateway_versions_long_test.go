@@ -17,7 +17,7 @@ import (
 )
 
 func TestGatewayAPIReleases(t *testing.T) {
-	for _, release := range []string{"v1.3.0", "v1.4.1", "v1.5.1"} {
+	for _, release := range []string{"v1.3.0", "v1.4.1", "v1.5.1", "v1.6.3"} {
 		t.Run(strings.ReplaceAll(release, ".", "-"), func(t *testing.T) {
 			w := newReleaseEnv(t, release, "standard")
 			w.checkStandardKinds()
@@ -53,17 +53,17 @@ func TestGatewayAPIChangesWhileAgentRuns(t *testing.T) {
 
 	// This release has UDPRoutes again, and no longer serves the version in which the agent watches TCPRoutes.
 	w.applyCRDs(consts.BundleVersion, "standard")
-	w.waitForFeatures("ListenerSet", "HTTPRouteRetry")
+	w.waitForFeatures("ListenerSet", "Mesh")
 	for _, kind := range []string{"TCPRoute", "UDPRoute"} {
 		w.waitForStatus(w.add("v1", kind, w.namespace, "web", routeToWeb), "Accepted", "True", "Accepted")
 	}
 }
 
 func TestNewestGatewayAPI(t *testing.T) {
-	const newest = "v1.7.1"
+	const newest = consts.BundleVersion
 	w := newReleaseEnv(t, newest, "standard")
 	w.checkStandardKinds()
-	w.waitForFeatures("HTTPRouteRetry", "Mesh")
+	w.waitForFeatures("HTTPRouteRetryCodes", "Mesh")
 
 	w.applyCRDs(newest, "experimental")
 	w.add("v1", "HTTPRoute", w.namespace, "cart", `{parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}`)
@@ -74,7 +74,7 @@ func TestNewestGatewayAPI(t *testing.T) {
 	}
 	waitForForwarding(true)
 
-	// The Go types lack both fields, and ignoring either would admit clients that the owner has excluded.
+	// Fairlead implements neither field, and ignoring one would admit clients that the owner has excluded.
 	const requireLogin = `[{"op": "add", "path": "/spec/listeners/0/filters", "value": {"requests": [
 		{"type": "ExternalAuth", "externalAuth": {"protocol": "HTTP", "http": {}, "backendRef": {"name": "login", "port": 80}}}]}}]`
 	w.eventually("a filter on the listener", func(ctx context.Context) error {

@@ -177,7 +177,7 @@ func TestOldestGatewayAPI(t *testing.T) {
 	w.applyCRDs("v1.2.1", "experimental")
 	tcp := w.checkExperimentalKinds()
 	w.waitForFeatures("TCPRoute", "HTTPRouteCORS")
-	w.waitForFeatures("HTTPRouteRetry", "HTTPRoute308RedirectStatusCode")
+	w.waitForFeatures("HTTPRouteRetryCodes", "HTTPRoute308RedirectStatusCode")
 	w.waitForFeatures("BackendTLSPolicy", "GatewayAddressEmpty")
 
 	// What only the old CRDs allow is refused, not ignored.

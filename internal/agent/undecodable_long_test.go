@@ -77,7 +77,7 @@ func TestUndecodableObjects(t *testing.T) {
 	t.Log("A served route gets a number that is too large, and so do two new routes.")
 	w.setMaxAge(odd, "2147483648")
 	w.add("v1", "HTTPRoute", "default", "foreign", `{parentRefs: [{name: foreign}], rules: [{filters: [{type: ExternalAuth,
-		externalAuth: {protocol: HTTP, http: {}, backendRef: {name: a, port: 80}, forwardBody: {maxSize: 65536}}}]}]}`)
+		externalAuth: {protocol: HTTP, http: {}, backendRef: {name: a, port: 80}, forwardBody: {maxSize: 2147483648}}}]}]}`)
 	rpc := w.add("v1", "GRPCRoute", w.namespace, "rpc", `{parentRefs: [{name: edge}], rules: [{filters: [{type: RequestMirror,
 		requestMirror: {backendRef: {name: web, port: 80}, fraction: {numerator: 1, denominator: 2147483648}}}]}]}`)
 	w.waitForForwarding("odd", false)

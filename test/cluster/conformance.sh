@@ -3,7 +3,7 @@
 # "tenant". CONTRIBUTING.md shows how to use it. The commands are:
 #
 #   install                  install Fairlead in empty clusters
-#   prepare [CHANNEL]        enable Gateways, then create the standard, experimental or newest CRDs and the GatewayClass
+#   prepare [CHANNEL]        enable Gateways, then create the standard or experimental CRDs and the GatewayClass
 #   run [PATTERN [FLAG...]]  run the tests that match, and keep the suite's base resources
 #   reload                   restart Fairlead with bin/fairlead.tar and the current charts
 #   logs [LINES]             print the state of both clusters and the logs of all components
@@ -25,9 +25,9 @@ install() {
 }
 
 prepare() {
-  local crds=bin/conformance/crd feature=HTTPRoute
+  local crds=bin/conformance/crd
   if [[ ${1:-standard} != standard ]]; then
-    crds=bin/conformance/crd-$1 feature=HTTPRouteRetry
+    crds=bin/conformance/crd-$1
   fi
   bash test/cluster/testdata/enable-ingress.sh --set "addresses={$range}"
   # The agent is already running, so it has to notice the CRDs.
@@ -40,7 +40,7 @@ metadata: {name: fairlead}
 spec: {controllerName: fairlead.dev/gateway}
 END
   # The suite reads the features once, when it starts. The CRD of UDPRoute is applied last.
-  for feature in "$feature" UDPRoute; do
+  for feature in HTTPRoute UDPRoute; do
     tenant wait gatewayclass/fairlead --for=jsonpath="{.status.supportedFeatures[?(@.name==\"$feature\")].name}" --timeout=2m
   done
 }

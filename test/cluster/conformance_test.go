@@ -21,12 +21,6 @@ func TestExperimentalConformance(t *testing.T) {
 	runSelectedTests(t, "experimental")
 }
 
-// TestNewestCRDs runs the suite's HTTP tests with the experimental CRDs of the newest supported release,
-// which is newer than the suite.
-func TestNewestCRDs(t *testing.T) {
-	runSuite(t, "newest", "HTTPRoute", "-allow-crds-mismatch")
-}
-
 func runSelectedTests(t *testing.T, channel string) {
 	t.Helper()
 	runSuite(t, channel, os.Getenv("FAIRLEAD_CONFORMANCE_RUN"), strings.Fields(os.Getenv("FAIRLEAD_CONFORMANCE_FLAGS"))...)

@@ -18,7 +18,7 @@ runs:
     run: |
       docker run --detach --name debian --init --privileged --cgroupns host --shm-size 2g \
         --sysctl net.ipv6.conf.lo.disable_ipv6=0 --volume /tmp --volume /src --workdir /src \
-        --volume /lib/modules:/lib/modules:ro golang:1.26-bookworm sleep infinity
+        --volume /lib/modules:/lib/modules:ro golang:1.27-bookworm sleep infinity
       docker cp /usr/local/bin/micromamba debian:/usr/local/bin
       docker cp . debian:/src
       docker exec debian sh -ec '

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"maps"
 	"strings"
 
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -134,7 +135,7 @@ func convert(o object, schema schemaFunc) error {
 	return k.markUnknown(o, schema)
 }
 
-// convertGatewaySpec rewrites the Gateway fields that older or newer Gateway API releases express differently from
+// convertGatewaySpec rewrites the Gateway fields that older Gateway API releases express differently from
 // the Go type, so that they do not count as unknown fields and get the Gateway refused.
 func convertGatewaySpec(spec object) {
 	// Gateway API 1.4 has replaced this experimental field.
@@ -142,38 +143,27 @@ func convertGatewaySpec(spec object) {
 		spec["tls"] = object{"backend": backend}
 		delete(spec, "backendTLS")
 	}
-	// Gateway API 1.7 defines an empty value as the implementation's default.
-	for _, address := range objectsIn(spec["addresses"]) {
-		if address["routability"] == "" {
-			delete(address, "routability")
-		}
-	}
 }
 
-// convertSessionPersistence rewrites a sessionPersistence of Gateway API 1.7, which has moved fields into
-// "cookie" and "header", to the older layout of the Go type that Fairlead reads.
+// convertSessionPersistence rewrites a sessionPersistence of a release before Gateway API 1.7, which has moved
+// fields into "cookie" and "header".
 func convertSessionPersistence(session object) {
-	cookie, _ := session["cookie"].(object)
-	if lifetime := cookie["lifetimeType"]; lifetime != nil {
-		session["cookieConfig"] = object{"lifetimeType": lifetime}
-		delete(cookie, "lifetimeType")
-	}
-	if cookie["path"] == "/" {
-		delete(cookie, "path") // Fairlead's cookies have this path.
+	settings := object{}
+	if name := session["sessionName"]; name != nil {
+		settings["name"] = name
+		delete(session, "sessionName")
 	}
 
-	for _, key := range []string{"cookie", "header"} {
-		settings, _ := session[key].(object)
-		if name := settings["name"]; name != nil {
-			session["sessionName"] = name
-			delete(settings, "name")
-		}
+	key := "header"
+	if session["type"] != string(gwv1.HeaderBasedSessionPersistence) {
+		key = "cookie"
+		cookie, _ := session["cookieConfig"].(object)
+		maps.Copy(settings, cookie)
+	}
+	delete(session, "cookieConfig")
 
-		// The remaining settings become unknown fields of the session, whose names say where they were.
-		for name, value := range settings {
-			session[key+"."+name] = value
-		}
-		delete(session, key)
+	if len(settings) > 0 {
+		session[key] = settings
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// These are the supported releases. The Go types are older than the newest, whose module needs a newer Go.
+	// These are the supported releases. The Go types are those of the newest.
 	oldestRelease, newestRelease = "1.2", "1.7"
 	// currentVersion is the API version of the Go types.
 	currentVersion    = "v1"

@@ -1,8 +1,8 @@
 package gatewayapi
 
-// The CRDs of another release can have fields that the Go types lack, such as the filters of a listener in
-// Gateway API 1.7. A typed client drops them silently, although they may require a login. This file records
-// their paths in the object first.
+// The CRDs of another release can have fields that the Go types lack, such as a listener's
+// tls.frontendValidation before Gateway API 1.4. A typed client drops them silently, although they may
+// restrict access. This file records their paths in the object first.
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 const unknownAnnotation = "unknown fields"
 
 // UnknownFields returns the paths of the fields of o's spec that the Go type lacks, such as
-// "spec.listeners[1].filters". It omits those that have their schema's default. The caller must refuse
+// "spec.listeners[1].tls.frontendValidation". It omits those that have their schema's default. The caller must refuse
 // the part of the object that has such a field.
 func UnknownFields(o metav1.Object) []string {
 	return strings.Fields(o.GetAnnotations()[unknownAnnotation])

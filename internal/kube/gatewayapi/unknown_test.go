@@ -52,12 +52,10 @@ func getRoute(t *testing.T, rule string, crdStatus int) (*gwv1.HTTPRoute, error)
 func TestUnknownFieldIsReportedUnlessItHasItsDefault(t *testing.T) {
 	for rule, want := range map[string][]string{
 		`{priority: 10, exposure: {scopes: [Public]}}`: nil,
-		`{priority: 11}`:                                    {"spec.rules[0].priority"},
-		`{exposure: {scopes: [Cluster]}}`:                   {"spec.rules[0].exposure"},
-		`{login: {required: true}}`:                         {"spec.rules[0].login"},
-		`{backendRefs: [{name: a}, {name: b, tls: true}]}`:  {"spec.rules[0].backendRefs[1].tls"},
-		`{sessionPersistence: {cookie: {path: /}}}`:         nil,
-		`{sessionPersistence: {cookie: {path: /checkout}}}`: {"spec.rules[0].sessionPersistence.cookie.path"},
+		`{priority: 11}`:                                   {"spec.rules[0].priority"},
+		`{exposure: {scopes: [Cluster]}}`:                  {"spec.rules[0].exposure"},
+		`{login: {required: true}}`:                        {"spec.rules[0].login"},
+		`{backendRefs: [{name: a}, {name: b, tls: true}]}`: {"spec.rules[0].backendRefs[1].tls"},
 	} {
 		route, err := getRoute(t, rule, http.StatusOK)
 		must(t, err)
@@ -81,8 +79,9 @@ func TestUnavailableSchemaDecidesNothing(t *testing.T) {
 
 func TestRenamedSessionFieldsAreConverted(t *testing.T) {
 	for rule, want := range map[string]string{
-		`{sessionPersistence: {cookie: {name: cart, lifetimeType: Permanent}}}`: `{"sessionName":"cart","cookieConfig":{"lifetimeType":"Permanent"}}`,
-		`{sessionPersistence: {type: Header, header: {name: X-Cart}}}`:          `{"sessionName":"X-Cart","type":"Header"}`,
+		`{sessionPersistence: {sessionName: cart, cookieConfig: {lifetimeType: Permanent}}}`: `{"cookie":{"name":"cart","lifetimeType":"Permanent"}}`,
+		`{sessionPersistence: {type: Header, sessionName: X-Cart}}`:                          `{"type":"Header","header":{"name":"X-Cart"}}`,
+		`{sessionPersistence: {type: Header}}`:                                               `{"type":"Header"}`,
 	} {
 		route, err := getRoute(t, rule, http.StatusOK)
 		must(t, err)

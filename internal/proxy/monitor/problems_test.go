@@ -236,8 +236,8 @@ func TestUnreachableReadyPodIsAWarning(t *testing.T) {
 	for target, want := range map[lb.Target]string{
 		{IsPod: true, Ready: true}:                 clusterv1.ReasonBackendFailing,
 		{IsPod: true, Ready: true, Draining: true}: "",
-		{IsPod: true}: "",
-		{Ready: true}: "",
+		{IsPod: true}:                              "",
+		{Ready: true}:                              "",
 	} {
 		run(t, func(e *env) {
 			expect := func(after time.Duration, reason string) {

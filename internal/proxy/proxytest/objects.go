@@ -19,18 +19,18 @@ func Class() *v1alpha1.LoadBalancerClass {
 // LoadBalancer returns a LoadBalancer and the Address that is allocated to it.
 func LoadBalancer(namespace, name, address string) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
 	return &clusterv1.LoadBalancer{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + name), Generation: 1},
-			Spec: clusterv1.LoadBalancerSpec{
-				ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"x": "y"}},
-				Ports: []clusterv1.Port{{Port: 80, TargetPort: 8080}},
-			},
-		}, &v1alpha1.Address{
-			ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID("a-" + address), Generation: 1},
-			Spec: v1alpha1.AddressSpec{
-				Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
-				Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/80"}}},
-			},
-		}
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + name), Generation: 1},
+		Spec: clusterv1.LoadBalancerSpec{
+			ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"x": "y"}},
+			Ports: []clusterv1.Port{{Port: 80, TargetPort: 8080}},
+		},
+	}, &v1alpha1.Address{
+		ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID("a-" + address), Generation: 1},
+		Spec: v1alpha1.AddressSpec{
+			Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
+			Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/80"}}},
+		},
+	}
 }
 
 func TargetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetGroup {

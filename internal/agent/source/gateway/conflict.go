@@ -16,7 +16,7 @@ func (g *gateway) resolveConflicts() {
 			p.rejected = p.checkServable()
 			// Another listener would otherwise serve these hostnames, without the restriction.
 			for _, l := range p.listeners {
-				l.outlivesParent = l.hasUnknownField && g.rejected == nil
+				l.outlivesParent = l.hasUnsupportedField && g.rejected == nil
 			}
 		}
 		for _, l := range p.listeners {

@@ -76,7 +76,7 @@ func TestExperimentalFieldsAreConverted(t *testing.T) {
 		},
 		{
 			"sessionPersistence",
-			`sessionPersistence: {sessionName: cart, absoluteTimeout: 1h, cookieConfig: {lifetimeType: Permanent}}, ` + podBackend,
+			`sessionPersistence: {absoluteTimeout: 1h, cookie: {name: cart, path: /, lifetimeType: Permanent}}, ` + podBackend,
 			v1alpha1.RouteRule{
 				Backend:  "shop/pods:80",
 				Affinity: &v1alpha1.Affinity{Cookie: &v1alpha1.AffinityCookie{Name: "cart", MaxAgeSeconds: 3600}},
@@ -84,7 +84,7 @@ func TestExperimentalFieldsAreConverted(t *testing.T) {
 		},
 		{
 			"session in a header",
-			`sessionPersistence: {type: Header, sessionName: X-Cart}, ` + podBackend,
+			`sessionPersistence: {type: Header, header: {name: X-Cart}}, ` + podBackend,
 			v1alpha1.RouteRule{Backend: "shop/pods:80", Affinity: &v1alpha1.Affinity{Header: "X-Cart"}},
 		},
 		{"Host header", webRule(hostFilter), v1alpha1.RouteRule{Backend: web, RewriteHostname: "inner.example.org"}},
@@ -119,10 +119,12 @@ func TestUnsupportedExperimentalValueFailsClosed(t *testing.T) {
 			webRule(authFilter(`protocol: HTTP, backendRef: {name: login, namespace: other, port: 80}`)),
 			"authenticator login", "False/RefNotPermitted",
 		},
+		{"large body for the authenticator", webRule(authFilter(authSettings + `, forwardBody: {maxSize: 65536}`)), "maxSize", resolved},
+		{"session cookie with a path", `sessionPersistence: {cookie: {path: /checkout}}, ` + podBackend, "cookie.path", resolved},
 		{"too many retries", `retry: {attempts: 11}, ` + webBackend, "retry.attempts", resolved},
 		{"session through a node port", `sessionPersistence: {type: Cookie}, ` + webBackend, "fairlead.dev/target-type", resolved},
 		{"session header with a timeout", `sessionPersistence: {type: Header, absoluteTimeout: 1h}, ` + podBackend, "use Cookie", resolved},
-		{"session in a reserved header", `sessionPersistence: {type: Header, sessionName: Host}, ` + podBackend, "another name", resolved},
+		{"session in a reserved header", `sessionPersistence: {type: Header, header: {name: Host}}, ` + podBackend, "another name", resolved},
 		{"session cookie with a timeout", `sessionPersistence: {absoluteTimeout: 1h}, ` + podBackend, "Permanent", resolved},
 		{
 			"session with a split",

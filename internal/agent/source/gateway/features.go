@@ -73,8 +73,7 @@ func supportedFeatures(crds gatewayapi.Installation) (supported []gwv1.Supported
 	addIf(crds.Serves(kindTCP), features.SupportTCPRoute)
 	addIf(crds.Serves(kindUDP), features.SupportUDPRoute)
 	addIf(crds.HasField(kindHTTP, "spec.rules.retry"),
-		features.SupportHTTPRouteRetry,
-		features.SupportHTTPRouteRetryBackendTimeout,
+		features.SupportHTTPRouteRetryCodes,
 		features.SupportHTTPRouteRetryConnectionError,
 	)
 

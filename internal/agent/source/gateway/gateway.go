@@ -79,7 +79,12 @@ func (m *model) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	} else {
 		g.rejected = m.configureWithoutClass(g)
 	}
-	g.rejected = firstProblem(unsupportedVersion(m.crds.Problems), checkReadable(gwv1.GatewayReasonInvalid, kindGateway, o), g.rejected)
+	g.rejected = firstProblem(
+		unsupportedVersion(m.crds.Problems),
+		checkReadable(gwv1.GatewayReasonInvalid, kindGateway, o),
+		checkDefaultRoutability(o),
+		g.rejected,
+	)
 	if g.rejected == nil && g.current == nil {
 		g.rejected = m.reserveLoadBalancer(g.hubName())
 	}

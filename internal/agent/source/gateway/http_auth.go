@@ -16,6 +16,9 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
+// maxForwardedBodyBytes is the largest body that the hub's Routes can send to an authenticator.
+const maxForwardedBodyBytes = 65535
+
 // setExternalAuth converts an ExternalAuth filter. After an error, the rule must fail its requests.
 func (b *binding) setExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExternalAuthFilter) error {
 	authenticator := b.addBackend(in.BackendRef, plaintext)
@@ -35,7 +38,10 @@ func (b *binding) setExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExterna
 func convertExternalAuth(rule *v1alpha1.RouteRule, in *gwv1.HTTPExternalAuthFilter, authenticator string) error {
 	auth := &v1alpha1.ExternalAuth{Backend: authenticator}
 	if in.ForwardBody != nil {
-		auth.MaxBodyBytes = int32(in.ForwardBody.MaxSize)
+		if in.ForwardBody.MaxSize < 0 || in.ForwardBody.MaxSize > maxForwardedBodyBytes {
+			return fmt.Errorf("forwardBody.maxSize must be between 0 and %d; correct it", maxForwardedBodyBytes)
+		}
+		auth.MaxBodyBytes = in.ForwardBody.MaxSize
 	}
 
 	switch in.ExternalAuthProtocol {
@@ -103,7 +109,7 @@ func (m *model) convertPolicyAuth(p *routePolicy) error {
 		filter.GRPCAuthConfig = &gwv1.GRPCAuthConfig{AllowedRequestHeaders: in.GRPC.AllowedHeaders}
 	}
 	if in.ForwardBody != nil {
-		filter.ForwardBody = &gwv1.ForwardBodyConfig{MaxSize: uint16(in.ForwardBody.MaxSize)}
+		filter.ForwardBody = &gwv1.ForwardBodyConfig{MaxSize: in.ForwardBody.MaxSize}
 	}
 	return convertExternalAuth(&p.settings, filter, "unresolved")
 }

@@ -34,15 +34,25 @@ func (b *binding) setSessionPersistence(rule *v1alpha1.RouteRule, in gwv1.HTTPRo
 		return err
 	}
 
-	name := ptr.Deref(session.SessionName, b.defaultSessionName(in))
+	name := b.defaultSessionName(in)
 	if kind == gwv1.HeaderBasedSessionPersistence {
 		if session.AbsoluteTimeout != nil {
 			return errors.New("sessionPersistence.absoluteTimeout is not supported for the type Header; remove it, or use Cookie")
+		}
+		if session.Header != nil {
+			name = string(session.Header.Name)
 		}
 		rule.Affinity = &v1alpha1.Affinity{Header: name} // checkRule validates the name.
 		return nil
 	}
 
+	cookie := ptr.Deref(session.Cookie, gwv1.CookieConfig{})
+	if ptr.Deref(cookie.Path, "/") != "/" {
+		return errors.New(`sessionPersistence.cookie.path is not supported; remove it, or set it to "/"`)
+	}
+	if cookie.Name != nil {
+		name = string(*cookie.Name)
+	}
 	if !sessionNamePattern.MatchString(name) {
 		return errors.New(`the cookie's name in sessionPersistence can have only letters, digits, "_", "." and "-"; correct it`)
 	}
@@ -97,7 +107,7 @@ func cookieMaxAge(session *gwv1.SessionPersistence) (int32, error) {
 	if session.AbsoluteTimeout == nil {
 		return 0, nil
 	}
-	config := ptr.Deref(session.CookieConfig, gwv1.CookieConfig{})
+	config := ptr.Deref(session.Cookie, gwv1.CookieConfig{})
 	if ptr.Deref(config.LifetimeType, gwv1.SessionCookieLifetimeType) != gwv1.PermanentCookieLifetimeType {
 		return 0, errors.New("sessionPersistence.absoluteTimeout is not supported for session cookies; " +
 			"remove it, or set the cookie's lifetimeType to Permanent")

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -31,8 +32,8 @@ type listener struct {
 
 	// rejected, conflict and unresolved are for the conditions Accepted, Conflicted and ResolvedRefs.
 	rejected, conflict, unresolved *diagnostic.Problem
-	// hasUnknownField is true if the listener may have a restriction that Fairlead cannot enforce.
-	hasUnknownField bool
+	// hasUnsupportedField is true if the listener may have a restriction that Fairlead cannot enforce.
+	hasUnsupportedField bool
 	// outlivesParent is true if the listener keeps its port and hostname although its parent is rejected.
 	outlivesParent bool
 	// invalid is set if the listener cannot serve traffic. A rejected listener is always invalid.
@@ -96,11 +97,11 @@ func (m *model) addListener(p *parent, spec gwv1.Listener) {
 	l.declared.ListenerReference = v1alpha1.ListenerReference{Port: spec.Port, Hostname: string(ptr.Deref(spec.Hostname, ""))}
 	p.listeners = append(p.listeners, l)
 
-	unknownErr := checkEntryKnown(p, listenersPath, len(p.listeners)-1)
+	fieldErr := cmp.Or(checkEntryKnown(p, listenersPath, len(p.listeners)-1), checkNoFilters(spec))
 	switch {
-	case unknownErr != nil:
-		l.hasUnknownField = true
-		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "%v", unknownErr))
+	case fieldErr != nil:
+		l.hasUnsupportedField = true
+		l.reject(problemf(gwv1.ListenerReasonUnsupportedValue, "%v", fieldErr))
 	case l.mode == "":
 		l.reject(problemf(gwv1.ListenerReasonUnsupportedProtocol,
 			"protocol %s is not supported; use HTTP, HTTPS, TLS, TCP or UDP", spec.Protocol))

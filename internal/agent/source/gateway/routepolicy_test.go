@@ -281,7 +281,7 @@ func TestGatewayClassListsRetriesOnlyIfCRDHasThem(t *testing.T) {
 		s := newShop(f)
 		listsRetries := func() bool {
 			s.refresh(s.class)
-			return slices.Contains(s.class.Status.SupportedFeatures, gwv1.SupportedFeature{Name: "HTTPRouteRetry"})
+			return slices.Contains(s.class.Status.SupportedFeatures, gwv1.SupportedFeature{Name: "HTTPRouteRetryCodes"})
 		}
 		if listsRetries() {
 			s.Error("the GatewayClass lists a feature whose field does not exist")

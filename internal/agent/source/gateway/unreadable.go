@@ -50,6 +50,27 @@ func checkEntryKnown(o client.Object, listPath string, index int) error {
 	return nil
 }
 
+// checkNoFilters returns an error if a listener has filters. Fairlead does not implement them, and they may
+// require a login.
+func checkNoFilters(spec gwv1.Listener) error {
+	if spec.Filters == nil || len(spec.Filters.Requests) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the field filters is not supported; %s", removeUnknown)
+}
+
+// checkDefaultRoutability returns a problem if a Gateway limits from where an address can be reached. Only the
+// class decides that, so serving the Gateway could expose it to clients that its owner has excluded.
+func checkDefaultRoutability(o *gwv1.Gateway) *diagnostic.Problem {
+	for i, address := range o.Spec.Addresses {
+		if address.Routability != gwv1.GatewayAddressRoutabilityDefault {
+			return problemf(gwv1.GatewayReasonInvalid,
+				"spec.addresses[%d].routability is not supported; remove it, and use a GatewayClass with private addresses", i)
+		}
+	}
+	return nil
+}
+
 // checkPolicyKnown returns an error if a RoutePolicy has a field of a newer version of Fairlead.
 func checkPolicyKnown(p *policyv1.RoutePolicy) error {
 	if setting := skew.UnknownOf(p).Setting(); setting != "" {

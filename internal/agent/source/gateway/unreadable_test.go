@@ -137,8 +137,27 @@ func unknown(path string) string {
 func TestUnknownFieldRefusesItsGateway(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
-		s.patch(s.gateway, unknown("spec.addresses[0].routability"))
+		s.patch(s.gateway, unknown("spec.addresses[0].scope"))
+		s.expectGateway("Accepted", "False/Invalid", "spec.addresses[0].scope")
+		s.expectForwarding(false)
+	})
+}
+
+func TestAddressRoutabilityRefusesItsGateway(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {addresses: [{routability: Cluster}]}`)
 		s.expectGateway("Accepted", "False/Invalid", "spec.addresses[0].routability")
+		s.expectForwarding(false)
+	})
+}
+
+func TestFiltersRefuseTheirListener(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		s.patch(s.gateway, `spec: {listeners: [{name: http, protocol: HTTP, port: 80, filters: {requests: [{type: ExternalAuth}]}}]}`)
+		s.refresh(s.gateway)
+		s.expectCondition(s.gateway.Status.Listeners[0].Conditions, "Accepted", "False/UnsupportedValue", []string{"field filters"})
 		s.expectForwarding(false)
 	})
 }
@@ -150,15 +169,15 @@ func TestUnknownFieldRefusesOnlyItsListener(t *testing.T) {
 		idle := s.loadBalancer().Spec.Ports
 		s.create(&gwv1.TCPRoute{}, "db", `spec: {parentRefs: [{name: edge}], rules: [{`+webBackend+`}]}`)
 
-		s.patch(s.gateway, unknown("spec.listeners[1].filters"))
+		s.patch(s.gateway, unknown("spec.listeners[1].login"))
 		s.refresh(s.gateway)
-		s.expectCondition(s.gateway.Status.Listeners[1].Conditions, "Accepted", "False/UnsupportedValue", []string{"field filters"})
+		s.expectCondition(s.gateway.Status.Listeners[1].Conditions, "Accepted", "False/UnsupportedValue", []string{"field login"})
 		s.expectForwarding(true)
 		if got := s.loadBalancer().Spec.Ports; !reflect.DeepEqual(got, idle) {
 			s.Errorf("got the ports %+v, want %+v, as without the TCPRoute", got, idle)
 		}
 
-		s.patch(s.gateway, unknown("spec.listeners[0].filters"))
+		s.patch(s.gateway, unknown("spec.listeners[0].login"))
 		s.expectForwarding(false)
 	})
 }
@@ -191,7 +210,7 @@ func TestListenerSetWithUnknownFieldKeepsItsHostname(t *testing.T) {
 		s.create(set, "admin", spec)
 		s.create(later, "later", spec)
 
-		s.patch(set, unknown("spec.listeners[0].filters"))
+		s.patch(set, unknown("spec.listeners[0].login"))
 		s.refresh(set)
 		s.refresh(later)
 		s.expectCondition(set.Status.Conditions, "Accepted", "False/ListenersNotValid", nil)

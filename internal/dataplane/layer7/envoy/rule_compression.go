@@ -109,7 +109,7 @@ func compressor(encoding string, library proto.Message) *corev3.TypedExtensionCo
 		ResponseDirectionConfig: &compressorv3.Compressor_ResponseDirectionConfig{
 			CommonConfig: &compressorv3.Compressor_CommonDirectionConfig{
 				MinContentLength: wrapperspb.UInt32(minCompressedBytes),
-				ContentType:      compressedTypes,
+				ContentType:      compressedTypes, //nolint:staticcheck // Older releases of Envoy lack ContentTypeMatcher.
 			},
 			WeakenEtagOnCompress:        true,
 			UncompressibleResponseCodes: []uint32{http.StatusPartialContent},
