@@ -63,7 +63,12 @@ func supportedFeatures(crds gatewayapi.Installation) (supported []gwv1.Supported
 		features.SupportHTTPRoute308RedirectStatusCode,
 	)
 	addIf(crds.HasField(kindHTTP, "spec.rules.filters.requestMirror.percent"), features.SupportHTTPRouteRequestPercentageMirror)
-	addIf(crds.Serves(kindGRPC), features.SupportGRPCRoute)
+	addIf(crds.HasField(kindHTTP, "spec.rules.filters.externalAuth"),
+		features.SupportHTTPRouteExternalAuth,
+		features.SupportHTTPRouteExternalAuthHTTP,
+		features.SupportHTTPRouteExternalAuthForwardBody,
+	)
+	addIf(crds.Serves(kindGRPC), features.SupportGRPCRoute, features.SupportGRPCRouteRequestHeaderModifier)
 	addIf(crds.HasField(kindGRPC, "spec.rules.name"), features.SupportGRPCRouteNamedRouteRule)
 	addIf(crds.Serves(kindTLS),
 		features.SupportTLSRoute,
