@@ -162,6 +162,7 @@ func TestColdStartWithoutHub(t *testing.T) {
 	firstMAC, secondMAC, thirdMAC := macOf(first), macOf(second), macOf(third)
 	p.followGuide("Or start them as static Pods", served.Nodes...)
 	p.serve(served)
+	p.awaitCheckpoints(p.endpoint, served.Nodes...)
 
 	t.Log("All power returns, but the hub and one proxy stay off.")
 	p.powerOff(p.hubNode, first, second, third)

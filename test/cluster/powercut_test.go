@@ -23,6 +23,7 @@ func TestPowerCut(t *testing.T) {
 	request := func() error { return requestAPIServer(other, endpoint) }
 	h.waitForAnnouncers(h.Nodes...)
 	h.eventually("the endpoint responds", request)
+	h.awaitCheckpoints(endpoint, h.worker)
 
 	kubetest.Must(t, errors.Join(h.network.PowerOff(h.controlPlane), h.network.PowerOff(h.worker)))
 	kubetest.Must(t, h.network.PowerOn(h.worker))
@@ -43,6 +44,12 @@ func TestPowerCut(t *testing.T) {
 	kubetest.Must(t, err)
 	h.on(h.worker, fmt.Sprintf("cat >/run/proxy.yaml <<'END'\n%sEND", manifest))
 	g := guide{env: h.env, text: string(text), variables: fmt.Sprintf("cd /run\nexport IMAGE=fairlead:latest KUBECONFIG=%s\n", h.Kubeconfig)}
+	t.Cleanup(func() {
+		if t.Failed() { // kubectl cannot fetch the log without the hub.
+			log, _ := shell(h.worker, "tail -n 40 /var/log/pods/*fairlead-proxy-offline*/proxy/*.log")
+			t.Log(log)
+		}
+	})
 	g.runOn(h.worker, "Start the proxy")
 	h.eventually("the endpoint responds without the hub", request)
 
@@ -86,6 +93,18 @@ END`, c.Nodes[0].IP(), fields)
 	e.kubectl("wait lb/api --for=condition=Ready --timeout=1m")
 
 	return e.kubectl("get lb api -o jsonpath='{.status.addresses[0].value}'")
+}
+
+// awaitCheckpoints waits until the proxies on hosts have saved address. A proxy serves a new address up to a second
+// before it saves it, so an earlier power cut would lose the load balancer.
+func (e env) awaitCheckpoints(address string, hosts ...cluster.Host) {
+	e.t.Helper()
+	for _, host := range hosts {
+		e.eventually(host.Name()+" has saved "+address, func() error {
+			_, err := shell(host, fmt.Sprintf(`grep -qF '"%s"' /var/lib/fairlead/*.checkpoint`, address))
+			return err
+		})
+	}
 }
 
 // requestAPIServer sends one request from the client to the API server of c, through address.
