@@ -69,7 +69,7 @@ func TestGateway(t *testing.T) {
 	closed := func(l *clusterv1.LoadBalancer) bool { return l != nil && len(l.Spec.Ports) == 0 }
 
 	// The conformance suite skips the tests of any feature that is not listed.
-	const standardFeatures = 44
+	const standardFeatures = 47
 	w.waitFor(w.tenant, class, "all features of the standard channel", func() bool {
 		return len(class.Status.SupportedFeatures) == standardFeatures &&
 			meta.IsStatusConditionTrue(class.Status.Conditions, "SupportedVersion")
