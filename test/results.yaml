@@ -5,7 +5,7 @@ aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","dat
 bootstrap: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:01:46Z","seconds":336}
 bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:54:02Z","seconds":84}
 capa: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T19:49:10Z","seconds":484}
-capi: {"commit":"3203dbb98a6866867a9c659c7e73c18bb11f0b13","result":"passed","date":"2027-01-04T22:10:05Z","seconds":1314}
+capi: {"commit":"4d70c679cda6cc27e50e15e22942932f226c485a","result":"passed","date":"2027-01-08T00:47:35Z","seconds":1335}
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"746cfbcb5cd6bb51496327715f2f0b3a2b2261ef","result":"passed","date":"2027-01-06T06:50:31Z","seconds":469}
 cluster: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:00:58Z","seconds":345}
