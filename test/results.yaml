@@ -21,7 +21,7 @@ differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"pas
 dns: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:33:35Z","seconds":62}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
-gateway-versions: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:22:56Z","seconds":186}
+gateway-versions: {"commit":"001baedaea10738fb788040e436c681150a28f2c","result":"passed","date":"2027-01-08T07:33:40Z","seconds":157}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
@@ -49,5 +49,5 @@ soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","da
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:06:35Z","seconds":288}
 tunnel-conformance: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:56Z","seconds":236}
-upgrade: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T08:06:35Z","seconds":397,"lastFailure":"2027-01-05T18:44:33Z"}
+upgrade: {"commit":"001baedaea10738fb788040e436c681150a28f2c","result":"passed","date":"2027-01-08T07:44:37Z","seconds":655,"lastFailure":"2027-01-05T18:44:33Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
