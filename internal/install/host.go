@@ -2,6 +2,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	staticpod "fairlead.dev/fairlead/config/static-pod"
 	"fairlead.dev/fairlead/config/systemd"
 	"fairlead.dev/fairlead/internal/util/backoff"
+	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 )
 
@@ -59,7 +61,7 @@ type Host struct {
 }
 
 // InstallStaticPod writes the proxy's manifest into the kubelet's staticPodPath, which must exist. The kubelet
-// then starts the proxy, or restarts it if the manifest has changed.
+// then starts the proxy, or restarts it if the manifest has changed. If h.Zone is empty, the proxy keeps its zone.
 func (h *Host) InstallStaticPod(manifestDir, image string) error {
 	if _, err := os.Stat(filepath.Join(h.root, manifestDir)); err != nil {
 		return fmt.Errorf("finding the directory for static Pods: %w; set --manifest-dir to the kubelet's staticPodPath", err)
@@ -72,11 +74,12 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 		return err
 	}
 
+	path := filepath.Join(manifestDir, manifestName)
 	container := &pod.Spec.Containers[0]
 	container.Image = image
 	container.Args = append(container.Args, "--name="+h.Name, "--pool="+h.Pool)
-	if h.Zone != "" {
-		container.Args = append(container.Args, "--zone="+h.Zone)
+	if zone := cmp.Or(h.Zone, h.staticPodZone(path)); zone != "" {
+		container.Args = append(container.Args, "--zone="+zone)
 	}
 	manifest, err := yaml.Marshal(pod)
 	if err != nil {
@@ -86,7 +89,29 @@ func (h *Host) InstallStaticPod(manifestDir, image string) error {
 	if err := h.write(HostKubeconfig, h.Kubeconfig, 0o600); err != nil {
 		return err
 	}
-	return h.write(filepath.Join(manifestDir, manifestName), manifest, 0o600)
+	return h.write(path, manifest, 0o600)
+}
+
+// staticPodZone returns the zone in the manifest at path. It returns "" if the manifest is missing or invalid,
+// because the kubelet then runs no proxy, and a join must be able to replace the file.
+func (h *Host) staticPodZone(path string) string {
+	manifest, err := os.ReadFile(filepath.Join(h.root, path))
+	if err != nil {
+		return ""
+	}
+	var pod corev1.Pod
+	if err := yaml.Unmarshal(manifest, &pod); err != nil {
+		return ""
+	}
+
+	for _, container := range pod.Spec.Containers {
+		for _, arg := range container.Args {
+			if zone, found := strings.CutPrefix(arg, "--zone="); found {
+				return zone
+			}
+		}
+	}
+	return ""
 }
 
 // InstallUnit copies program to /usr/local/bin, writes the unit with its group and settings, turns IPv4

@@ -61,6 +61,21 @@ func TestHostReportsProxyThatExits(t *testing.T) {
 	}
 }
 
+func TestHostKeepsZoneOfStaticPod(t *testing.T) {
+	h := newTestHost(t, map[string]string{DefaultManifestDir + "/other.yaml": ""})
+
+	for _, step := range []struct{ zone, want string }{{"a", "a"}, {"", "a"}, {"b", "b"}} {
+		h.Zone = step.zone
+		if err := h.InstallStaticPod(DefaultManifestDir, "fairlead:latest"); err != nil {
+			t.Fatal(err)
+		}
+		manifest := h.read(filepath.Join(DefaultManifestDir, manifestName))
+		if strings.Count(manifest, "--zone=") != 1 || !strings.Contains(manifest, "--zone="+step.want) {
+			t.Errorf("after a join with the zone %q, the manifest does not have only the zone %q:\n%s", step.zone, step.want, manifest)
+		}
+	}
+}
+
 func TestHostInstallsUnitAndKeepsOtherSettings(t *testing.T) {
 	h := newTestHost(t, map[string]string{
 		"/run/systemd/system/other.service": "",
