@@ -52,7 +52,7 @@ run() {
   KUBECONFIG=$kubeconfig bin/conformance/suite -test.run "TestConformance/(${1:-.})" -test.parallel 4 -test.timeout 40m \
     -gateway-class fairlead -conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,GATEWAY-UDP \
     -usable-address $usable -unusable-address $unusable -cleanup-base-resources=false \
-    -organization Fairlead -project fairlead -url unpublished -contact unpublished "${@:2}"
+    -organization Fairlead -project fairlead -url https://unpublished.invalid -contact unpublished "${@:2}"
 }
 
 # reload needs bin/hosts, which "make clusters" creates. Envoy keeps running.
