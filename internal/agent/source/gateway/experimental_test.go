@@ -75,6 +75,11 @@ func TestExperimentalFieldsAreConverted(t *testing.T) {
 			}},
 		},
 		{
+			"more retries than the hub allows",
+			`retry: {attempts: 100}, ` + webBackend,
+			v1alpha1.RouteRule{Backend: web, Retry: &v1alpha1.Retry{Attempts: 10}},
+		},
+		{
 			"sessionPersistence",
 			`sessionPersistence: {absoluteTimeout: 1h, cookie: {name: cart, path: /, lifetimeType: Permanent}}, ` + podBackend,
 			v1alpha1.RouteRule{
@@ -121,7 +126,7 @@ func TestUnsupportedExperimentalValueFailsClosed(t *testing.T) {
 		},
 		{"large body for the authenticator", webRule(authFilter(authSettings + `, forwardBody: {maxSize: 65536}`)), "maxSize", resolved},
 		{"session cookie with a path", `sessionPersistence: {cookie: {path: /checkout}}, ` + podBackend, "cookie.path", resolved},
-		{"too many retries", `retry: {attempts: 11}, ` + webBackend, "retry.attempts", resolved},
+		{"retry after a redirect", `retry: {codes: [302]}, ` + webBackend, "retry.codes", resolved},
 		{"session through a node port", `sessionPersistence: {type: Cookie}, ` + webBackend, "fairlead.dev/target-type", resolved},
 		{"session header with a timeout", `sessionPersistence: {type: Header, absoluteTimeout: 1h}, ` + podBackend, "use Cookie", resolved},
 		{"session in a reserved header", `sessionPersistence: {type: Header, header: {name: Host}}, ` + podBackend, "another name", resolved},

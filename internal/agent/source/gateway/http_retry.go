@@ -23,10 +23,8 @@ func setRetryAndTimeouts(rule *v1alpha1.RouteRule, in gwv1.HTTPRouteRule) error 
 		return setTimeout(rule, in.Timeouts)
 	}
 
-	attempts := ptr.Deref(in.Retry.Attempts, 1)
-	if attempts > maxRetryAttempts {
-		return fmt.Errorf("retry.attempts can be at most %d; reduce it", maxRetryAttempts)
-	}
+	// Gateway API defines the attempts as a maximum, so a lower limit still satisfies the rule.
+	attempts := min(ptr.Deref(in.Retry.Attempts, 1), maxRetryAttempts)
 	if len(in.Retry.Codes) > maxRetryCodes {
 		return fmt.Errorf("retry.codes can have at most %d entries; remove some", maxRetryCodes)
 	}

@@ -29,7 +29,9 @@ spec:
     filters: [{type: ExtensionRef, extensionRef: {group: example.com, kind: Login, name: a}}]
     backendRefs: [{name: web, port: 80}]
   - matches: [{path: {value: /retry}}]
-    retry: {attempts: 11}
+    retry:
+      codes: [400, 401, 402, 403, 404, 405, 406, 407, 408, 409, 410, 411, 412, 413, 414, 415, 416,
+        417, 418, 419, 420, 421, 422, 423, 424, 425, 426, 427, 428, 429, 430, 431, 432]
     backendRefs: [{name: web, port: 80}]
   - matches: [{path: {value: /host}}]
     filters: [{type: RequestHeaderModifier, requestHeaderModifier: {add: [{name: Host, value: a}]}}]

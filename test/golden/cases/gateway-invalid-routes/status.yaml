@@ -34,8 +34,8 @@ status:
     - 'PartiallyInvalid=True (UnsupportedValue) Dropped Rule spec.rules[0]: requests
       get status 500 because the filter ExtensionRef (Login a) is not supported and
       may restrict access; first replace any protection with a RoutePolicy (externalAuth,
-      basicAuth or allowedSourceRanges); spec.rules[1]: retry.attempts can be at most
-      10; reduc…; 2 more.'
+      basicAuth or allowedSourceRanges); spec.rules[1]: retry.codes can have at most
+      32 entries…; 2 more.'
     controllerName: fairlead.dev/gateway
     parentRef:
       name: edge
