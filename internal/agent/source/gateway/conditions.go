@@ -1,13 +1,20 @@
 package gateway
 
 import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
+
+// maxConditions is the limit of Gateway API's CRDs for each list of conditions.
+const maxConditions = 8
 
 const (
 	// Gateway API uses these names for all kinds.
@@ -45,6 +52,31 @@ type conditionList struct {
 
 func newConditionList(o client.Object, old []metav1.Condition) *conditionList {
 	return &conditionList{old: old, generation: o.GetGeneration()}
+}
+
+// merged returns the new conditions, followed by those of other controllers, which Gateway API requires an
+// implementation to keep. It drops the last of these if the API server would otherwise reject the status.
+func (c *conditionList) merged() []metav1.Condition {
+	merged := slices.Clone(c.list)
+	for _, old := range c.old {
+		isOwn := isOccasionalCondition(old.Type) || meta.FindStatusCondition(c.list, old.Type) != nil
+		if !isOwn && len(merged) < maxConditions {
+			merged = append(merged, old)
+		}
+	}
+	return merged
+}
+
+// isOccasionalCondition reports whether the agent sets a condition only while it applies, and so must remove it.
+func isOccasionalCondition(conditionType string) bool {
+	switch conditionType {
+	case feedback.ConditionSettingsIgnored,
+		conditions.Reconciling,
+		string(gwv1.GatewayConditionInsecureFrontendValidationMode),
+		string(gwv1.RouteConditionPartiallyInvalid):
+		return true
+	}
+	return false
 }
 
 // add appends a condition to the new status of a Gateway API object. It consults the old conditions, so that an

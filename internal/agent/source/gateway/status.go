@@ -106,7 +106,7 @@ func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 		conditions.addTrueUnless(conditionAccepted, firstProblem(refusal, checkGatewayClass(class)))
 		conditions.addTrueUnless(string(gwv1.GatewayClassConditionStatusSupportedVersion),
 			firstProblem(refusal, unsupportedVersion(m.crds.Warnings)))
-		next := gwv1.GatewayClassStatus{Conditions: conditions.list}
+		next := gwv1.GatewayClassStatus{Conditions: conditions.merged()}
 		if refusal == nil && !m.crds.Prunes(kindClass, "status.supportedFeatures") {
 			next.SupportedFeatures = supportedFeatures(m.crds)
 		}

@@ -54,7 +54,7 @@ func (p *reconcilePass) gatewayStatus(g *gateway) gwv1.GatewayStatus {
 	}
 	p.reportIgnored(kindGateway, g, conditions, p.model.ignoredOfParent(g.parent))
 
-	status := gwv1.GatewayStatus{Addresses: addresses, Conditions: conditions.list, Listeners: listeners}
+	status := gwv1.GatewayStatus{Addresses: addresses, Conditions: conditions.merged(), Listeners: listeners}
 	if !p.model.crds.Prunes(kindGateway, "status.attachedListenerSets") {
 		status.AttachedListenerSets = new(g.acceptedListenerSets())
 	}
@@ -182,6 +182,6 @@ func (p *reconcilePass) listenerSetStatus(set *parent, old gwv1.ListenerSetStatu
 		p.emitNewWarning(kindListenerSet, set, old.Conditions, warning)
 	}
 	p.reportIgnored(kindListenerSet, set, conditions, p.model.ignoredOfParent(set))
-	next.Conditions = conditions.list
+	next.Conditions = conditions.merged()
 	return next
 }

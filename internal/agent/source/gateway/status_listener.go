@@ -80,7 +80,7 @@ func (l *listener) status(old []metav1.Condition, notProgrammed *diagnostic.Prob
 		Name:           l.Name,
 		SupportedKinds: kinds,
 		AttachedRoutes: int32(len(l.routes)),
-		Conditions:     conditions.list,
+		Conditions:     conditions.merged(),
 	}
 }
 

@@ -36,7 +36,7 @@ func (m *model) policyAncestors(p *policy) []gwv1.PolicyAncestorStatus {
 		conditions := newConditionList(p, next[i].Conditions)
 		conditions.addTrueUnless(conditionAccepted, firstProblem(p.problemOn(g), p.rejected))
 		conditions.addTrueUnless(conditionResolvedRefs, p.unresolved)
-		next[i].Conditions = conditions.list
+		next[i].Conditions = conditions.merged()
 	}
 	return next
 }

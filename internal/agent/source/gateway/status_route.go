@@ -56,7 +56,7 @@ func (p *reconcilePass) attachmentConditions(a attachment, old []metav1.Conditio
 	conditions.addTrueUnless(conditionResolvedRefs, b.unresolved)
 	if rejected != nil {
 		conditions.addProgrammed(feedback.ConditionProgrammed, rejected, nil)
-		return conditions.list
+		return conditions.merged()
 	}
 
 	problem, hubWarning := p.attachmentProblem(a)
@@ -89,7 +89,7 @@ func (p *reconcilePass) attachmentConditions(a attachment, old []metav1.Conditio
 		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)
 	}
 	p.reportIgnored(b.route.kind, b.route, conditions, b.ignored())
-	return conditions.list
+	return conditions.merged()
 }
 
 // attachmentProblem returns why an accepted route gets no traffic through a parent, and what is degraded

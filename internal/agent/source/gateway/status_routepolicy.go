@@ -39,7 +39,7 @@ func (m *model) routePolicyStatus(p *routePolicy) policyv1.PolicyStatus {
 			break
 		}
 	}
-	return policyv1.PolicyStatus{ObservedGeneration: p.Generation, Ancestors: ancestors, Conditions: health.list}
+	return policyv1.PolicyStatus{ObservedGeneration: p.Generation, Ancestors: ancestors, Conditions: health.merged()}
 }
 
 // routePolicyAncestors returns a policy's status.ancestors. The entries with a problem come first, so that
@@ -87,5 +87,5 @@ func (p *routePolicy) ancestorStatus(ancestor reference, problem *diagnostic.Pro
 
 	conditions := newConditionList(p, old)
 	conditions.addTrueUnless(conditionAccepted, problem)
-	return policyv1.PolicyAncestorStatus{AncestorRef: ref, ControllerName: v1alpha1.GatewayController, Conditions: conditions.list}
+	return policyv1.PolicyAncestorStatus{AncestorRef: ref, ControllerName: v1alpha1.GatewayController, Conditions: conditions.merged()}
 }
