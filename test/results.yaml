@@ -1,7 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 agent-neighbors: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:24:25Z","seconds":55}
 announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
-api-servers: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T07:59:18Z","seconds":197}
+api-servers: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:29:38Z","seconds":191}
 aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:15:20Z","seconds":501}
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
 bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:54:02Z","seconds":84}
@@ -10,18 +10,18 @@ capi: {"commit":"4d70c679cda6cc27e50e15e22942932f226c485a","result":"passed","da
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"746cfbcb5cd6bb51496327715f2f0b3a2b2261ef","result":"passed","date":"2027-01-06T06:50:31Z","seconds":469}
 cluster: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:32Z","seconds":418}
-cold-start: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:50:06Z","seconds":426}
+cold-start: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:26:24Z","seconds":375}
 conformance: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:31:03Z","seconds":258}
 conformance-experimental: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:19:48Z","seconds":266}
 dashboard: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:55Z","seconds":50}
-dataplane: {"commit":"3da86c0e2cf2e5a901a6e61e58f94a7c4e3befab","result":"passed","date":"2027-01-06T07:59:56Z","seconds":38}
+dataplane: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:30:12Z","seconds":34}
 dead-peers: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:01:21Z","seconds":122}
 demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:23:21Z","seconds":171}
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:33:35Z","seconds":62}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
-gateway-versions: {"commit":"001baedaea10738fb788040e436c681150a28f2c","result":"passed","date":"2027-01-08T07:33:40Z","seconds":157}
+gateway-versions: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:22:24Z","seconds":134}
 guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
