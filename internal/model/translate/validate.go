@@ -129,7 +129,7 @@ func (f *validator) validateOptionalFields(l *clusterv1.LoadBalancer) {
 func (f *validator) validateEndpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s := &l.Spec
 	if s.Role == clusterv1.RoleControlPlane {
-		if tenant != nil {
+		if tenant != nil && targetstate.ClusterName(l) != "" {
 			f.degrade("spec.role", clusterv1.ReasonNotSupported, "Fairlead does not set the control plane endpoint of a Cluster in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
 		}
 		return

@@ -161,7 +161,14 @@ func TestValidate(t *testing.T) {
 		"alternateEndpoints":         {lb: func(s *spec) { s.AlternateEndpoints = []clusterv1.Endpoint{{}} }},
 		"machineHooks":               {lb: func(s *spec) { s.MachineHooks = &clusterv1.MachineHooks{} }, reason: clusterv1.ReasonNotSupported, field: "spec.machineHooks", rejects: none},
 		"addressTypes":               {lb: func(s *spec) { s.AddressTypes = []string{"InternalIP"} }, reason: clusterv1.ReasonNotSupported, field: "spec.addressTypes", rejects: none},
-		"control plane in a Tenant":  {lb: func(s *spec) { s.Role = "ControlPlane" }, tenant: &tenant{}, reason: clusterv1.ReasonNotSupported, field: "spec.role", rejects: none},
+		"control plane in a Tenant":  {lb: func(s *spec) { s.Role = "ControlPlane" }, tenant: &tenant{}},
+		"control plane of a Cluster in a Tenant": {
+			lb: func(s *spec) {
+				s.Role, s.ClusterName = "ControlPlane", "prod"
+				s.TargetKind = &clusterv1.KindReference{APIGroup: "fairlead.dev", Kind: "TargetGroup"}
+			},
+			tenant: &tenant{}, reason: clusterv1.ReasonNotSupported, field: "spec.role", rejects: none,
+		},
 		"control plane": {lb: func(s *spec) {
 			s.Role, s.Ports, s.Endpoint, s.AlternateEndpoints = "ControlPlane", nil, &clusterv1.Endpoint{Host: "x", Port: 1}, []clusterv1.Endpoint{{}}
 		}},

@@ -45,7 +45,7 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	return Desired{
 		Annotations: annotations,
 		Spec: clusterv1.LoadBalancerSpec{
-			ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
+			Role: hubRole(l), ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
 			TargetKind: &clusterv1.KindReference{APIGroup: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"},
 			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: hubname.Mirror(key)}},
 			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(l), FailOpen: s.FailOpen,
@@ -59,9 +59,18 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	}
 }
 
+// hubRole returns spec.role for the copy of l in the hub. The role ControlPlane makes the hub probe the
+// address before it is published, and move clients off a failed API server.
+func hubRole(l *clusterv1.LoadBalancer) clusterv1.Role {
+	if l.Spec.Role == clusterv1.RoleControlPlane {
+		return clusterv1.RoleControlPlane
+	}
+	return ""
+}
+
 // healthCheck returns the health check for a LoadBalancer's copy in the hub. It spells out the
-// default for a control plane, because the hub does not know that the targets are API servers and
-// would use a TCP check.
+// default for a control plane, because the hub does not know that the targets are Machines, and
+// would use a TCP check for API servers on another port than 6443.
 func healthCheck(l *clusterv1.LoadBalancer) *clusterv1.HealthCheck {
 	if l.Spec.HealthCheck != nil {
 		return l.Spec.HealthCheck.DeepCopy()

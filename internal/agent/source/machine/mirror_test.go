@@ -66,6 +66,9 @@ func TestDesiredLoadBalancerIsValidInHub(t *testing.T) {
 	if len(w.Spec.Ports) != 1 || w.Spec.Ports[0].TargetPort != 6443 || !slices.Equal(w.Spec.AddressPools, []string{"public"}) {
 		t.Errorf("%+v", w.Spec)
 	}
+	if w.Spec.Role != clusterv1.RoleControlPlane {
+		t.Errorf("the copy has the role %q, so the hub does not treat it as a control plane", w.Spec.Role)
+	}
 	s, err := translate.Selector(in)
 	if err != nil || !s.Matches(labels.Set(Labels(in.Name))) {
 		t.Errorf("selector %v does not match the TargetGroup labels (error: %v)", s, err)
