@@ -198,6 +198,17 @@ spec:
                       maxLength: 64
                       minLength: 1
                       type: string
+                    virtualIPs:
+                      description: |-
+                        virtualIPs lists load balancer addresses that this host can claim itself, for example with kube-vip or
+                        keepalived. Proxies do not start to announce such an address by ARP or NDP, even while no host answers
+                        for it. The field does not affect an address that they already announce.
+                      items:
+                        maxLength: 45
+                        type: string
+                      maxItems: 2
+                      type: array
+                      x-kubernetes-list-type: atomic
                     weight:
                       description: weight is the target's relative share of new connections.
                         Defaults to 1.

@@ -133,6 +133,9 @@ const (
 	// ReasonHealthChecksSlowed: the tenant needs more health checks per second than its quota allows,
 	// so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks.
 	ReasonHealthChecksSlowed = "HealthChecksSlowed"
+	// ReasonHealthCheckInconclusive: an API server refuses the health check, so it gets traffic even if
+	// it is not ready; allow anonymous requests for /readyz.
+	ReasonHealthCheckInconclusive = "HealthCheckInconclusive"
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and that NetworkPolicies and firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
@@ -328,10 +331,17 @@ const (
 	// control plane needs besides the API server's, such as "8132,9443". It replaces the default for
 	// the control plane's kind. An empty value means none.
 	AdditionalPortsAnnotation = "fairlead.dev/additional-ports"
+	// SourceRangesAnnotation on a Cluster or its control plane object is a comma-separated list of the CIDRs
+	// that can reach the API servers, besides those in the flag --control-plane-source-ranges.
+	SourceRangesAnnotation = "fairlead.dev/source-ranges"
 	// TargetAddressAnnotation on a Machine selects the address that receives traffic. The value is a
 	// comma-separated list in order of preference. An IP address is used as it is, and a CIDR selects
 	// among the addresses that the Machine reports.
 	TargetAddressAnnotation = "fairlead.dev/target-address"
+	// VirtualIPAnnotation on a Machine names the address that kube-vip or keepalived on that Machine can claim,
+	// or one of each IP family, separated by a comma. Proxies take the address over only after the deletion of
+	// all such Machines has begun.
+	VirtualIPAnnotation = "fairlead.dev/virtual-ip"
 )
 
 // Cluster API annotations. PausedAnnotation stops reconciliation of an object. clusterctl move sets

@@ -45,6 +45,14 @@ type Target struct {
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:Pattern=`^[0-9a-f.:]+$`
 	TunneledAddress string `json:"tunneledAddress,omitempty"`
+	// virtualIPs lists load balancer addresses that this host can claim itself, for example with kube-vip or
+	// keepalived. Proxies do not start to announce such an address by ARP or NDP, even while no host answers
+	// for it. The field does not affect an address that they already announce.
+	// +optional
+	// +kubebuilder:validation:MaxItems=2
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	VirtualIPs []string `json:"virtualIPs,omitempty"`
 	// zone is the topology zone, used for PreferSameZone traffic distribution.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63

@@ -43,6 +43,8 @@ const (
 	// LabelTakeOver, if "true" on a Service of another load balancer, makes Fairlead serve the addresses in
 	// its status. It is a label, so that the other load balancer can use it to stop announcing them.
 	LabelTakeOver = "fairlead.dev/take-over"
+	// LabelEndpoint names the control plane endpoint for which "fairlead endpoint create" made an object.
+	LabelEndpoint = "fairlead.dev/endpoint"
 	// LabelTenant names the Tenant that the manager created an object for.
 	LabelTenant = "fairlead.dev/tenant"
 	// LabelMultiClusterService names the MultiClusterService that the manager created an object for.
@@ -72,7 +74,8 @@ const (
 	// AnnotationTakenOver is "true" on the LoadBalancer of a Service that is served because of LabelTakeOver.
 	AnnotationTakenOver = "fairlead.dev/taken-over"
 	// AnnotationAwaitsPublication is "true" on the hub's copy of a management cluster's LoadBalancer while its
-	// Cluster has no endpoint. The manager can then replace an address that another host has.
+	// Cluster has no endpoint, and on the LoadBalancer of "fairlead endpoint create" until that prints the address.
+	// The manager can then replace an address that another host has.
 	AnnotationAwaitsPublication = "fairlead.dev/awaits-publication"
 	// AnnotationCredentialsVersion on a RouteCertificate with passwords is the credentialsVersion of the Routes that
 	// expect them. Proxies report a Route as pending while they have an older version.

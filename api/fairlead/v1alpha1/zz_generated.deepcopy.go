@@ -3234,6 +3234,11 @@ func (in *Target) DeepCopyInto(out *Target) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.VirtualIPs != nil {
+		in, out := &in.VirtualIPs, &out.VirtualIPs
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Weight != nil {
 		in, out := &in.Weight, &out.Weight
 		*out = new(int32)

@@ -125,6 +125,8 @@ func reasonText(reason string) string {
 		return "The target is left unchanged, for example because its Machine or Cluster is paused. The message gives the cause."
 	case "HealthCheckFailed":
 		return "The target fails its health check. Check the server on the target, or fix spec.healthCheck."
+	case "HealthCheckInconclusive":
+		return "An API server refuses the health check, so it gets traffic even if it is not ready; allow anonymous requests for /readyz."
 	case "HealthCheckPending":
 		return "No proxy has reported a health check result for the target yet."
 	case "HealthChecksSlowed":

@@ -164,6 +164,8 @@ type Target struct {
 	Ready bool
 	// IsPod is true for a Pod of a Service. It affects only diagnostics.
 	IsPod bool
+	// IsMachine is true for a Cluster API Machine. It affects only diagnostics.
+	IsMachine bool
 	// TunneledAddress is valid if Address is an alias. It is for display, and nothing may connect to it.
 	TunneledAddress netip.Addr
 	// Draining targets get no new connections. Open connections are closed after DrainTimeout, where
@@ -287,6 +289,9 @@ type Frontend struct {
 	// ControlPlane is true if the LoadBalancer has that role. The proxy then reports whether the address is
 	// unique on its subnet, and lists failed targets in Config.Disconnected. Data planes ignore the field.
 	ControlPlane bool
+	// PreviousHolder names a target that can still claim the address, or is empty. The proxy does not start to
+	// announce the address meanwhile. Data planes ignore the field.
+	PreviousHolder string
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
 	AssignAddress bool

@@ -9,7 +9,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 	}
 	return f.ID == o.ID && f.Name == o.Name && f.Mode == o.Mode && f.Pool == o.Pool && slices.Equal(f.Split, o.Split) && f.Class == o.Class &&
 		f.IdleTimeout == o.IdleTimeout && f.Shared == o.Shared &&
-		f.ClientUnknown == o.ClientUnknown && f.TunnelEntry == o.TunnelEntry &&
+		f.ClientUnknown == o.ClientUnknown && f.TunnelEntry == o.TunnelEntry && f.PreviousHolder == o.PreviousHolder &&
 		f.ProxyProtocol == o.ProxyProtocol && f.Forwarding == o.Forwarding && f.TrustedProxies.Equal(o.TrustedProxies) &&
 		f.AllowUnderscoresInHeaders == o.AllowUnderscoresInHeaders && f.NeedsSockets == o.NeedsSockets &&
 		f.ControlPlane == o.ControlPlane && f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources) &&

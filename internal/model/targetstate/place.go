@@ -22,6 +22,8 @@ type Resolved struct {
 	State v1alpha1.TargetState
 	// Ready is false if the target is known not to be ready, and nil otherwise.
 	Ready *bool
+	// VirtualIPs lists the load balancer addresses that the target's host can claim itself.
+	VirtualIPs []string
 }
 
 // Place distributes targets over a LoadBalancer's TargetGroups and returns their new contents,
@@ -48,6 +50,7 @@ func Place(groups [][]v1alpha1.Target, targets []Resolved) [][]v1alpha1.Target {
 		}
 		t := had[r.UID]
 		t.Name, t.UID, t.Zone, t.State, t.Ready = r.Name, r.UID, r.Zone, r.State, r.Ready
+		t.VirtualIPs = r.VirtualIPs
 		if len(r.Addresses) > 0 {
 			t.Addresses = r.Addresses
 		}

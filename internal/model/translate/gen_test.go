@@ -121,6 +121,7 @@ func drawTargetGroup(t *rapid.T) *v1alpha1.TargetGroup {
 			Ready:        maybe(t, "ready", rapid.Bool()),
 			State:        v1alpha1.TargetState(rapid.SampledFrom([]string{"", "Serving", "Serving", "Draining", "Draining", "Dancing"}).Draw(t, "state")),
 			DrainTimeout: drawDuration(t, "drainTimeout"),
+			VirtualIPs:   rapid.SampledFrom([][]string{nil, nil, nil, {"192.0.2.1"}, {"192.0.2.2", "invalid"}}).Draw(t, "virtualIPs"),
 		})
 	}
 	for i := range g.Spec.Targets {

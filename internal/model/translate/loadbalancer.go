@@ -179,6 +179,8 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.
 		Announce:      announce,
 		TunnelEntry:   tenancy.IsTunnelEntry(l),
 		ControlPlane:  l.Spec.Role == clusterv1.RoleControlPlane,
+
+		PreviousHolder: in.selected.holders[g.socket.Address],
 	}
 }
 

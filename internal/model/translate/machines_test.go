@@ -56,3 +56,32 @@ func TestMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestFrontendNamesTargetThatCanClaimItsAddress(t *testing.T) {
+	objects := directObjects()
+	b := builderServing(objects)
+
+	for _, step := range []struct {
+		virtualIPs  []string
+		want        string
+		wantProblem bool
+	}{
+		{virtualIPs: []string{"192.0.2.7"}, want: "node"},
+		{virtualIPs: []string{"192.0.2.8"}},
+		{virtualIPs: []string{"192.0.2.7/32"}, wantProblem: true},
+		{virtualIPs: []string{"2001:db8::7", "192.0.2.7"}, want: "node"},
+		{},
+	} {
+		group := objects.TargetGroups[0].DeepCopy()
+		group.Spec.Targets[0].VirtualIPs = step.virtualIPs
+		b.Set(group)
+
+		shop := b.Config().Tenants["shop"]
+		if got := shop.Frontends[0].PreviousHolder; got != step.want {
+			t.Errorf("%q: got the holder %q, want %q", step.virtualIPs, got, step.want)
+		}
+		if got := shop.Problems; (len(got) > 0) != step.wantProblem {
+			t.Errorf("%q: got the problems %v, want one: %t", step.virtualIPs, got, step.wantProblem)
+		}
+	}
+}

@@ -2,6 +2,8 @@ package translate
 
 import (
 	"cmp"
+	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -30,6 +32,8 @@ type targetSelection struct {
 	groups byFamily[*lb.Group]
 	check  *clusterv1.HealthCheck
 	empty  bool
+	// holders merges targetGroup.holders of the groups.
+	holders map[netip.Addr]string
 	// unknown describes a setting of the groups that this version lacks.
 	unknown skew.Unknown
 }
@@ -57,7 +61,7 @@ func (u *usedSelections) add(c *targetSelection, f family) {
 }
 
 // resolve recomputes the targets from the groups that match the selector. groupChanged is true if
-// the targets changed. summaryChanged is true if c.check, c.empty or c.unknown changed.
+// the targets changed. summaryChanged is true if c.check, c.empty, c.holders or c.unknown changed.
 func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryChanged bool) {
 	groups = slices.DeleteFunc(groups, func(g *targetGroup) bool { return !c.selector.Matches(labels.Set(g.object.Labels)) })
 	slices.SortFunc(groups, func(a, b *targetGroup) int { return strings.Compare(a.object.Name, b.object.Name) })
@@ -70,8 +74,11 @@ func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryC
 		}
 	}
 	none := len(groups) == 0
-	summaryChanged = c.groups[ipv4] == nil || none != c.empty || !equalCheck(check, c.check) || unknown != c.unknown
+	holders := mergeHolders(groups)
+	summaryChanged = c.groups[ipv4] == nil || none != c.empty || !equalCheck(check, c.check) || unknown != c.unknown ||
+		!maps.Equal(holders, c.holders)
 	c.check = check
+	c.holders = holders
 	c.empty = none
 	c.unknown = unknown
 	for f := range families {
@@ -80,6 +87,17 @@ func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryC
 		}
 	}
 	return groupChanged, summaryChanged
+}
+
+// mergeHolders returns the holders of all groups' virtual IPs, or nil if there are none.
+func mergeHolders(groups []*targetGroup) (holders map[netip.Addr]string) {
+	for _, g := range groups {
+		if len(g.holders) > 0 && holders == nil {
+			holders = map[netip.Addr]string{}
+		}
+		maps.Copy(holders, g.holders)
+	}
+	return holders
 }
 
 // union merges the targets of one IP family. For a duplicate target, the first TargetGroup wins.

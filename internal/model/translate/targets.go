@@ -2,6 +2,7 @@ package translate
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/skew"
+	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 )
 
@@ -133,18 +135,20 @@ type targetGroup struct {
 	// unresolved lists the targets whose DNS name resolves to no usable address, or to a mix of
 	// usable and unusable addresses.
 	unresolved []lb.UnresolvedTarget
-	check      *clusterv1.HealthCheck
-	problems   []lb.Problem
+	// holders maps each address in the targets' virtualIPs to the name of one of those targets.
+	holders  map[netip.Addr]string
+	check    *clusterv1.HealthCheck
+	problems []lb.Problem
 }
 
-// equivalent reports whether g and o have the same targets and health check.
+// equivalent reports whether g and o have the same targets, virtual IPs and health check.
 func (g *targetGroup) equivalent(o *targetGroup) bool {
 	for f := range families {
 		if !slices.Equal(g.targets[f], o.targets[f]) {
 			return false
 		}
 	}
-	return equalCheck(g.check, o.check) && skew.SameEffect(g.object, o.object)
+	return equalCheck(g.check, o.check) && maps.Equal(g.holders, o.holders) && skew.SameEffect(g.object, o.object)
 }
 
 func equalCheck(a, b *clusterv1.HealthCheck) bool {
@@ -186,6 +190,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 		out.problems = f.sorted()
 		return out
 	}
+	out.holders = f.parseVirtualIPs(g.Spec.Targets)
 	seen := make(map[lb.TargetKey]bool, len(g.Spec.Targets))
 	for i := range g.Spec.Targets {
 		t := &g.Spec.Targets[i]
@@ -201,6 +206,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)
 		m.IsPod = f.targetNoun == podTarget
+		m.IsMachine = g.Labels[v1alpha1.LabelGeneratedFrom] == string(targetstate.Machines)
 		m.Draining, m.DrainTimeout = g.IsDraining(i), capDrain(m.DrainTimeout, r.maxDrain)
 		addrs, name := f.parseAddresses(i, t)
 		addresses := f.filterAllowed(i, t, addrs, r)
@@ -234,6 +240,26 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 	out.names = slices.Compact(out.names)
 	out.problems = f.sorted()
 	return out
+}
+
+// parseVirtualIPs maps each virtual IP to the first target that lists it. It includes draining and rejected
+// targets, because their hosts can claim the address all the same. The result is nil if there is none.
+func (f *validator) parseVirtualIPs(targets []v1alpha1.Target) (holders map[netip.Addr]string) {
+	for i, t := range slices.Backward(targets) {
+		for _, text := range t.VirtualIPs {
+			address, err := netip.ParseAddr(text)
+			if err != nil {
+				f.degrade(targetField(i, "virtualIPs"), clusterv1.ReasonInvalid,
+					"the virtual IP %q of %s is ignored; use an IP address without a prefix length or port", text, f.target(t.Name))
+				continue
+			}
+			if holders == nil {
+				holders = map[netip.Addr]string{}
+			}
+			holders[address.Unmap()] = t.Name
+		}
+	}
+	return holders
 }
 
 func targetField(i int, field string) string { return fmt.Sprintf("spec.targets[%d].%s", i, field) }

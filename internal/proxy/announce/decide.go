@@ -78,10 +78,14 @@ func (c *Coordinator) decide(r *route) {
 }
 
 // protocolFor returns the Protocol with which this proxy should announce a route now, or nil if it should
-// not. A route without frontends stays as it is until its connections have closed.
+// not. A route without frontends stays as it is until its connections have closed, or another host
+// answers for it.
 func (c *Coordinator) protocolFor(r *route) Protocol {
 	if !c.active || c.awaitsConfirmation || c.isStoppedOn(r.subnet) {
 		return nil
+	}
+	if r.frontends == 0 && r.probe.state == contested {
+		return nil // Another host has taken the address back, and this proxy would refuse its new clients.
 	}
 	if r.frontends == 0 {
 		return r.protocol // Keep the remaining connections reachable.

@@ -163,3 +163,93 @@ func TestOnlyProxyWithoutRouterReportsControlPlaneAddressAsUnique(t *testing.T) 
 		}
 	})
 }
+
+// heldBy returns a frontend on address4 that a target can still claim.
+func heldBy(target string) *lb.Frontend {
+	f := viaLayer2(address4)
+	f.PreviousHolder = target
+	return f
+}
+
+func TestTakeoverWaitsThroughElectionOfPreviousHolders(t *testing.T) {
+	for name, event := range map[string]func(*node){
+		"undisturbed": func(*node) {},
+		"restart": func(n *node) {
+			n.kill()
+			n.start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, l *lan) {
+				a := l.add("a")
+				l.start()
+				a.serveNew(heldBy("old-1")) // No host answers, as during an election.
+				l.settle()
+				a.expectForeign(address4)
+
+				event(a)
+				l.run(time.Minute)
+				l.expectAnswering("", address4)
+				a.expectUnreachable(heldBy("old-1"), clusterv1.ReasonDuplicateAddress, "old-1 can still claim it")
+
+				l.foreign[address4] = true
+				l.settle()
+				a.serve(viaLayer2(address4)) // The deletion of the last holder has begun.
+				l.run(time.Minute)
+				l.expectAnswering("", address4)
+
+				delete(l.foreign, address4)
+				l.run(4 * time.Second)
+				l.expectAnswering("a", address4)
+			})
+		})
+	}
+}
+
+func TestPreviousHolderDoesNotStopAnnouncement(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		l.start(viaLayer2(address4))
+		l.serve(heldBy("old-1"))
+		l.settle()
+		l.expectAnswering("a", address4)
+
+		b := l.add("b")
+		b.start()
+		b.serve(heldBy("old-1"))
+		l.settle()
+		a.powerOff()
+		l.settle()
+		l.expectAnswering("b", address4)
+
+		l.foreign[address4] = true
+		l.run(time.Minute)
+		l.expectAnswering("b", address4)
+	})
+}
+
+func TestOneTenantCannotHoldSharedAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		l.add("a")
+		neighbor := viaLayer2(address4)
+		neighbor.ID.Port++
+		l.start(heldBy("old-1"), neighbor)
+		l.expectAnswering("a", address4)
+	})
+}
+
+func TestRemovedAddressIsLeftToHostThatTakesItBack(t *testing.T) {
+	simulate(t, func(t *testing.T, l *lan) {
+		a := l.add("a")
+		endpoint := viaLayer2(address4)
+		l.start(endpoint)
+		l.foreign[address4] = true
+		l.run(10 * time.Second)
+		l.expectAnswering("a", address4)
+
+		a.dataplane.Closing = map[lb.FrontendID]int64{endpoint.ID: 1}
+		a.serve()
+		l.run(2 * time.Second)
+		l.expectAnswering("", address4)
+	})
+}

@@ -28,7 +28,8 @@ const (
 //	    └─▶ taken ───┘
 //
 // An address that was announced before a restart goes from unverified to contested. Otherwise, a conflict that
-// the running proxies survive would leave the address without an owner.
+// the running proxies survive would leave the address without an owner. During a takeover, unanswered probes do
+// not make an address unique; see route.awaitsPreviousHolder.
 type probeState int
 
 const (
@@ -56,6 +57,9 @@ type probe struct {
 func (p *probe) allowsAnnouncement() bool { return p.state == unique || p.state == contested }
 
 func (p *probe) foundDuplicate() bool { return p.state == taken || p.state == contested }
+
+// isSilent reports whether no foreign host has answered the last probeCount probes.
+func (p *probe) isSilent() bool { return p.unanswered >= probeCount }
 
 // recordForeignHost records that the foreign host at mac has answered for the address. See probeState.
 func (p *probe) recordForeignHost(mac string) {
@@ -143,7 +147,7 @@ func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isU
 		// The peer has probed the address already, unless its kernel answers for one that was just added.
 		peerHasProbed := !r.kernelWouldAnswer() || !d.unserved.Has(r.Address)
 		// It may also be the host that seemed foreign, if the hub had not listed it yet.
-		return r.probe.foreignMAC == mac || peerHasProbed && !r.probe.foundDuplicate()
+		return r.probe.foreignMAC == mac || peerHasProbed && (!r.probe.foundDuplicate() || r.probe.isSilent())
 	}
 
 	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.answersAsProxy(r.Address, mac) }) {
@@ -196,7 +200,8 @@ func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route))
 		if !r.subnet.isUsable() {
 			continue
 		}
-		if r.probe.foundDuplicate() && !maintenanceDue {
+		mayLast := r.probe.foundDuplicate() || r.probe.isSilent() && r.awaitsPreviousHolder()
+		if mayLast && !maintenanceDue {
 			continue
 		}
 		if r.Address == r.subnet.address.Addr() && d.unserved.Has(r.Address) {
@@ -207,7 +212,7 @@ func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route))
 			r.probe.unanswered = 0 // A control plane cannot change its address later, so it waits for evidence.
 			continue
 		}
-		if r.probe.unanswered >= probeCount {
+		if r.probe.isSilent() && !r.awaitsPreviousHolder() {
 			onUnique(r)
 			continue
 		}
@@ -261,10 +266,11 @@ func (d *duplicateDetector) describeForeign(status *Status) {
 	var list []string
 	for r := range d.probing {
 		mayStillBeTaken := r.probe.state == unverified && d.takenBeforeRestart.Has(r.Address)
-		if r.probe.state == taken || mayStillBeTaken {
+		isTaken := r.probe.state == taken || r.awaitsPreviousHolder()
+		if isTaken || mayStillBeTaken {
 			status.Taken.Insert(r.Address)
 		}
-		if r.probe.state == taken && d.unserved.Has(r.Address) {
+		if isTaken && d.unserved.Has(r.Address) {
 			status.Foreign.Insert(r.Address)
 			list = append(list, r.Address.String())
 		}

@@ -88,6 +88,11 @@ func (d routeDiagnosis) bgpProblems(r *route) routeProblems {
 // layer2Problems describes a route for which another host answers, or that neither this proxy nor a peer has
 // a usable interface for.
 func (d routeDiagnosis) layer2Problems(r *route) routeProblems {
+	if r.awaitsPreviousHolder() && r.subnet != nil {
+		// The takeover is planned, so the administrator has nothing to fix.
+		return routeProblems{forTenant: problemf(clusterv1.ReasonDuplicateAddress,
+			"waits to take over %s, because %s can still claim it", r.Address, r.previousHolder)}
+	}
 	if r.probe.foundDuplicate() {
 		return routeProblems{
 			forTenant: problemf(clusterv1.ReasonDuplicateAddress,

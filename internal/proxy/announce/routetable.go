@@ -19,6 +19,9 @@ type route struct {
 	assigned, http int
 	// controlPlane counts those of control plane LoadBalancers.
 	controlPlane int
+	// held counts those with a lb.Frontend.PreviousHolder, and previousHolder is the latest such name.
+	held           int
+	previousHolder string
 	// since is the version of the configuration in which the route last got its first frontend.
 	since membership.Version
 	// subnet is where the route is announced and relayed. It is nil if there is none.
@@ -35,6 +38,13 @@ func (r *route) hash() uint64 { return lb.ClientHash(r.Address) + uint64(len(r.M
 // kernelWouldAnswer reports whether a proxy's host answers ARP requests for the address until restrictARP.
 func (r *route) kernelWouldAnswer() bool {
 	return r.usesARP() && r.assigned > 0
+}
+
+// awaitsPreviousHolder reports whether the proxy must not start to announce the address, because a target can
+// still claim it. Silence proves nothing then: kube-vip takes up to 18 seconds to elect a new leader. All
+// frontends must agree, so that one tenant cannot block a shared address.
+func (r *route) awaitsPreviousHolder() bool {
+	return r.held > 0 && r.held == r.frontends && !r.probe.wasAnnounced && !r.probe.allowsAnnouncement()
 }
 
 func (r Route) usesARP() bool { return r.Mode == lb.AnnounceLayer2 && r.Address.Is4() }
@@ -103,6 +113,10 @@ func (t *routeTable) addFrontend(f *lb.Frontend, version membership.Version) *ro
 	if f.ControlPlane {
 		r.controlPlane++
 	}
+	if f.PreviousHolder != "" {
+		r.held++
+		r.previousHolder = f.PreviousHolder
+	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends++
 	}
@@ -128,6 +142,9 @@ func (t *routeTable) removeFrontend(f *lb.Frontend) *route {
 	}
 	if f.ControlPlane {
 		r.controlPlane--
+	}
+	if f.PreviousHolder != "" {
+		r.held--
 	}
 	if f.Forwarding == lb.ForwardDirect {
 		t.directFrontends--

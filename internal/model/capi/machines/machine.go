@@ -3,8 +3,10 @@ package machines
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -36,6 +38,25 @@ func (m *Machine) Cluster() string { return m.Labels[targetstate.ClusterNameLabe
 func (m *Machine) Disabled() bool {
 	_, ok := m.Annotations[clusterv1.DisabledAnnotation]
 	return ok
+}
+
+// These are the bounds of a Target's virtualIPs in the CRD.
+const maxVirtualIPs, maxVirtualIPLength = 2, 45
+
+// virtualIPs returns the load balancer addresses that the Machine can claim, according to its annotation.
+// Package translate reports entries that are not IP addresses.
+//
+// A Machine that is being deleted has none. It can lose the address before Cluster API has finished the
+// deletion, which then needs the proxies to reach the cluster.
+func (m *Machine) virtualIPs() (addresses []string) {
+	list := m.Annotations[clusterv1.VirtualIPAnnotation]
+	if list == "" || m.Deleting {
+		return nil
+	}
+	for _, entry := range strings.SplitN(list, ",", maxVirtualIPs) {
+		addresses = append(addresses, diagnostic.Truncate(strings.TrimSpace(entry), maxVirtualIPLength-len("…")))
+	}
+	return addresses
 }
 
 // PauseReason returns why the Machine must not be modified, or "" if it may be.

@@ -246,6 +246,7 @@ func NewPlan(f Input) Plan {
 	for i := range out.Targets {
 		x := &out.Targets[i]
 		r := targetstate.Resolved{Name: x.Machine.Name, UID: x.Machine.UID, Zone: x.Machine.Zone, State: x.DesiredGroupState}
+		r.VirtualIPs = x.Machine.virtualIPs()
 		if f.NoHealthChecks || l.Spec.Role == clusterv1.RoleControlPlane && f.Kind != targetstate.Nodes {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
@@ -328,7 +329,7 @@ func (p *Plan) HasChanges(f Input) bool {
 // SameTargets reports whether a and b are equal in the fields that a Plan sets.
 func SameTargets(a, b []v1alpha1.Target) bool {
 	return slices.EqualFunc(a, b, func(x, y v1alpha1.Target) bool {
-		return x.Name == y.Name && x.UID == y.UID && x.Zone == y.Zone && x.State == y.State &&
+		return x.Name == y.Name && x.UID == y.UID && x.Zone == y.Zone && x.State == y.State && slices.Equal(x.VirtualIPs, y.VirtualIPs) &&
 			(x.Ready == nil) == (y.Ready == nil) && (x.Ready == nil || *x.Ready == *y.Ready) && slices.Equal(x.Addresses, y.Addresses)
 	})
 }

@@ -274,3 +274,17 @@ func TestDesiredStateIsKeptWhileTargetIsListed(t *testing.T) {
 		t.Errorf("got annotations %v, want none", got)
 	}
 }
+
+func TestMachineClaimsVirtualIPUntilItsDeletionBegins(t *testing.T) {
+	holding := func(m *Machine) { m.Annotations[clusterv1.VirtualIPAnnotation] = "192.0.2.10, 2001:db8::10" }
+	input := newInput(activeMachine("1", holding), activeMachine("2", holding, deleting), activeMachine("3"))
+
+	var got [][]string
+	for _, target := range NewPlan(input).Groups[0] {
+		got = append(got, target.VirtualIPs)
+	}
+	want := [][]string{{"192.0.2.10", "2001:db8::10"}, nil, nil}
+	if !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("got the virtual IPs %q, want %q", got, want)
+	}
+}
