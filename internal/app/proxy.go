@@ -145,8 +145,12 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 	})
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, capabilities.BindsSockets
 	trafficMonitor := monitor.New(monitor.Options{
-		Name:     o.Name,
-		Probe:    checker.CheckOnce,
+		Name:  o.Name,
+		Probe: checker.CheckOnce,
+		Inconclusive: func(probe lb.Probe) error {
+			detail, _ := checker.Detail(probe)
+			return detail.Inconclusive
+		},
 		Layer4:   monitor.EvidenceOf(dp),
 		HTTP:     monitor.Evidence{Dials: routes, Ejections: routes, Limits: routes, Shortages: routes},
 		Logger:   log,

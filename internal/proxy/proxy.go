@@ -75,7 +75,7 @@ type Checker interface {
 	Statuses() lb.Health
 	// Detail returns the state of a probe, or false if the probe does not run.
 	Detail(lb.Probe) (health.Detail, bool)
-	// Changed is signaled when the result of Statuses changes.
+	// Changed is signaled when the result of Statuses changes, or the error of an unhealthy API server.
 	Changed() <-chan struct{}
 }
 

@@ -77,7 +77,7 @@ func (v *Overview) addTargetGroups(o *inspect.Objects, faults proxyFaults) {
 }
 
 // failingTargets names each unhealthy target of g with the proxies on which it fails, because a
-// target that one proxy cannot reach still serves through the others.
+// target that one proxy cannot reach still serves through the others. It adds the first proxy's error.
 func failingTargets(g *v1alpha1.TargetGroup, proxies []*proxystate.Proxy, ignoredProxies []string) []string {
 	failsOn := map[string][]string{} // Keyed by target UID.
 	for _, p := range proxies {
@@ -94,8 +94,26 @@ func failingTargets(g *v1alpha1.TargetGroup, proxies []*proxystate.Proxy, ignore
 	var out []string
 	for _, t := range g.Spec.Targets {
 		if names := failsOn[t.UID]; len(names) > 0 {
-			out = append(out, t.Name+" from "+diagnostic.List(names, output.MaxListedNames))
+			out = append(out, t.Name+" from "+diagnostic.List(names, output.MaxListedNames)+checkError(g, t.UID, proxies, names[0]))
 		}
 	}
 	return out
+}
+
+// checkError returns why a target fails its health check on the named proxy, in parentheses after a space. It
+// returns "" if the proxy does not say.
+func checkError(g *v1alpha1.TargetGroup, targetUID string, proxies []*proxystate.Proxy, name string) string {
+	for _, p := range proxies {
+		report := p.Reports[g.Namespace]
+		if p.Name != name || report == nil {
+			continue
+		}
+		for _, t := range report.Targets {
+			isTarget := t.GroupUID == string(g.UID) && t.TargetUID == targetUID
+			if isTarget && t.Message != "" && translate.AppliesToTargetGroup(g.Spec.HealthCheck, t.Check) {
+				return " (" + translate.WithoutAliases(t.Message, g.Spec.Targets) + ")"
+			}
+		}
+	}
+	return ""
 }

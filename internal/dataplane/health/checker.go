@@ -58,6 +58,9 @@ type Detail struct {
 	// UnreachableSince is the end of the first of the latest checks whose TCP handshake got no answer. It is
 	// zero if the target accepted or refused the last check's connection.
 	UnreachableSince time.Time
+	// Inconclusive is the answer to the last check if that passed although the answer says nothing about
+	// readiness, such as status 401 from an API server. It is nil otherwise.
+	Inconclusive error
 }
 
 // Checker runs a set of probes periodically. It is safe for concurrent use.
@@ -271,8 +274,8 @@ func (c *Checker) Statuses() lb.Health {
 	return c.statuses.get()
 }
 
-// Changed returns a channel that is signaled when a check changes a health status. Signals are
-// coalesced.
+// Changed returns a channel that is signaled when a check changes a health status, or the error of an
+// unhealthy API server. Signals are coalesced.
 func (c *Checker) Changed() <-chan struct{} { return c.changed }
 
 // Detail returns the state of a probe, or false if the probe is not registered.
@@ -356,8 +359,12 @@ func (c *Checker) check(s *state) {
 	defer c.mu.Unlock()
 	c.limiter.release(s)
 	if !s.removed && !c.closed {
-		if isInconclusive(result.err) {
-			result.err = c.judgeInconclusive(s, result.err, now)
+		s.Inconclusive = nil
+		if answer := result.err; isInconclusive(answer) {
+			result.err = c.judgeInconclusive(s, answer, now)
+			if result.err == nil {
+				s.Inconclusive = answer
+			}
 		}
 		s.history.record(result, now)
 		c.recordResult(s, result.err, now)
@@ -381,6 +388,10 @@ func (c *Checker) recordResult(s *state, err error, now time.Time) {
 		return
 	}
 	c.metrics.count(s.Check.Kind, err)
+	if s.Check.Lenient && s.Status == lb.Unhealthy && err != nil && s.Err != nil && err.Error() != s.Err.Error() {
+		// An API server fails for several reasons while it starts. Status must show the one that remains.
+		wake.Signal(c.changed)
+	}
 	s.Checked, s.Err = now, err
 	if err == nil {
 		s.passed, s.failed = s.passed+1, 0

@@ -1,8 +1,10 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -56,5 +58,55 @@ func TestAPIServerGetsTrafficOnlyWhenReady(t *testing.T) {
 				expectStatus(t, c, server, test.want)
 			})
 		})
+	}
+}
+
+func TestCheckerReportsCurrentCauseOfAPIServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lenient := check
+		lenient.Lenient = true
+		server := lb.Probe{Check: lenient, Address: a1}
+		cluster := &fakeCluster{node: fakeNode{health: fmt.Errorf("%w: %w", errConnecting, syscall.ECONNREFUSED)}}
+		c := newChecker(Options{}, cluster.probe)
+		defer closeAndWait(c)
+		c.SetProbes(probesByTenant{"t": set(server)})
+		signalsAfter := func(answer error) bool {
+			cluster.setNode(fakeNode{health: answer})
+			advance(20 * time.Second)
+			select {
+			case <-c.Changed():
+				return true
+			default:
+				return false
+			}
+		}
+		advance(20 * time.Second)
+		<-c.Changed()
+
+		if !signalsAfter(statusError(500)) {
+			t.Error("another cause was not signaled")
+		}
+		if signalsAfter(statusError(500)) {
+			t.Error("the same cause was signaled again")
+		}
+
+		for _, answer := range []error{inconclusiveError{statusError(401)}, nil} {
+			signalsAfter(answer)
+			if detail, _ := c.Detail(server); detail.Status != lb.Healthy || !errors.Is(detail.Inconclusive, answer) {
+				t.Errorf("got %+v, want a healthy server with the inconclusive answer %v", detail, answer)
+			}
+		}
+	})
+}
+
+func TestFailedChecksListsOnlyFewNames(t *testing.T) {
+	for response, want := range map[string]string{
+		"[+]ping ok\n[-]etcd failed: reason withheld\n[-]shutdown failed: reason withheld\n": ", failed checks: etcd, shutdown",
+		strings.Repeat("[-]a failed\n", 1000):                                                ", failed checks: a, a, a",
+		"[-]\x1b[2J failed\n<html>secret</html>":                                             "",
+	} {
+		if got := failedChecks(strings.NewReader(response)); got != want {
+			t.Errorf("%.40q: got %q, want %q", response, got, want)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,6 +109,26 @@ type statusError uint64
 
 func (s statusError) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
 
+// failedChecks returns the end of an error message that names the checks in an API server's response to
+// /readyz that have failed, such as etcd or shutdown. It returns "" if there are none. The text appears in
+// status, so it has only names, and few of them.
+func failedChecks(response io.Reader) string {
+	const maxResponse, maxListed = 16 << 10, 3
+	text, _ := io.ReadAll(io.LimitReader(response, maxResponse)) // The part before an error is enough.
+
+	var names []string
+	for _, match := range failedCheck.FindAllSubmatch(text, maxListed) {
+		names = append(names, string(match[1]))
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return ", failed checks: " + strings.Join(names, ", ")
+}
+
+// failedCheck matches a line such as "[-]etcd failed: reason withheld".
+var failedCheck = regexp.MustCompile(`(?m)^\[-\]([a-zA-Z0-9/-]{1,80}) failed`)
+
 // statusOf returns the HTTP status code in err, or 0 if it has none.
 func statusOf(err error) statusError {
 	status, _ := errors.AsType[statusError](err)
@@ -131,7 +152,7 @@ func probeProtocol(conn net.Conn, address string, c lb.Check) error {
 	return fmt.Errorf("unsupported health check type %q", c.Kind)
 }
 
-// probeHTTP sends the GET request of a health check, and reads only the status line. Statuses 200 to 399 pass,
+// probeHTTP sends the GET request of a health check, and judges only the status line. Statuses 200 to 399 pass,
 // as do the check's additional codes. The path is written into the request as it is, so it must not contain
 // spaces or control characters, which could inject headers.
 func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
@@ -146,7 +167,8 @@ func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	if _, err := io.WriteString(conn, request); err != nil {
 		return fmt.Errorf("sending the request: %w", simplifyError(err))
 	}
-	line, err := bufio.NewReaderSize(io.LimitReader(conn, 4096), 256).ReadSlice('\n')
+	response := bufio.NewReaderSize(conn, 256)
+	line, err := response.ReadSlice('\n')
 	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 		return fmt.Errorf("reading the response: %w", simplifyError(err))
 	}
@@ -158,6 +180,9 @@ func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	}
 	if status >= 200 && status <= 399 || containsCode(c.AdditionalStatusCodes, code) {
 		return nil
+	}
+	if c.Lenient && status == http.StatusInternalServerError {
+		return fmt.Errorf("%w%s", statusError(status), failedChecks(response))
 	}
 	return statusError(status)
 }

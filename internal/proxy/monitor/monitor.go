@@ -91,6 +91,8 @@ func (e Evidence) usage() map[lb.TenantID]dataplane.Usage {
 type Options struct {
 	// Probe runs one health check.
 	Probe func(lb.Probe) error
+	// Inconclusive returns health.Detail.Inconclusive of a probe. It may be nil.
+	Inconclusive func(lb.Probe) error
 	// Name is the name of the proxy.
 	Name         string
 	Layer4, HTTP Evidence

@@ -90,6 +90,7 @@ func (m *Monitor) Diagnose(slowed map[lb.TenantID]map[lb.Check]bool) Problems {
 
 	m.diagnosis.checkHealth(now)
 	m.checkEjections(now)
+	m.checkInconclusive()
 	m.surveyTargets(now)
 	m.checkReturnPaths()
 	return m.diagnosis.problems(m.options.Name, slowed)
@@ -169,6 +170,43 @@ func (m *Monitor) checkEjections(now time.Time) {
 	}
 }
 
+// checkInconclusive records the pools with an API server whose readiness is unknown, because it refuses its
+// health check. Machines are exempt, because Cluster API reports their readiness.
+func (m *Monitor) checkInconclusive() {
+	if m.options.Inconclusive == nil {
+		return
+	}
+	for _, s := range m.diagnosis.pools {
+		if s.Check.Lenient {
+			s.trackInconclusive(m.findInconclusive(s.pool))
+		}
+	}
+}
+
+// trackInconclusive sets the pool's warning from the second round in a row, because an API server also refuses
+// requests for a moment while it starts.
+func (s *poolState) trackInconclusive(found failure) {
+	s.inconclusiveWarning = failure{}
+	if s.wasInconclusive {
+		s.inconclusiveWarning = found
+	}
+	s.wasInconclusive = found.reason != ""
+}
+
+func (m *Monitor) findInconclusive(p *pool) failure {
+	for _, target := range p.group.Targets {
+		if target.IsMachine || target.Draining {
+			continue
+		}
+		if answer := m.options.Inconclusive(lb.Probe{Check: p.Check, Address: target.Address}); answer != nil {
+			return failuref(clusterv1.ReasonHealthCheckInconclusive,
+				"cannot tell whether the API server %s is ready (%v), and sends it traffic anyway; allow anonymous requests for /readyz",
+				target.DisplayAddress(), answer)
+		}
+	}
+	return failure{}
+}
+
 // problems turns the evidence of this round into at most one problem for each LoadBalancer and Route. proxy
 // is the name with which the messages start.
 func (d *diagnosis) problems(proxy string, slowed map[lb.TenantID]map[lb.Check]bool) Problems {
@@ -237,7 +275,7 @@ func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 		ref := dataplane.PoolRef{Tenant: tenant, Pool: id}
 		found = cmp.Or(found, d.lastingFailure(ref))
 		limit = cmp.Or(limit, d.connectorFailure(ref))
-		warning = cmp.Or(warning, d.traffic.pools[ref].warning("its connections to a backend"), d.podWarning(ref))
+		warning = cmp.Or(warning, d.traffic.pools[ref].warning("its connections to a backend"), d.targetWarning(ref))
 		anyWorks = anyWorks || (d.pools[ref] != nil && d.lastingFailure(ref).reason == "")
 	}
 
@@ -247,8 +285,8 @@ func (d *diagnosis) routeFailure(tenant lb.TenantID, r *lb.Route) failure {
 	return cmp.Or(limit, found, warning)
 }
 
-// frontendWarning returns a warning if many connections to a port or its targets fail, or if one of its Pods
-// does not answer.
+// frontendWarning returns a warning if many connections to a port or its targets fail, or if one of its
+// targets needs attention.
 func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure {
 	for _, socket := range f.Sockets() {
 		if v := d.traffic.ports[socket]; v.failing && v.tenant == tenant {
@@ -261,16 +299,16 @@ func (d *diagnosis) frontendWarning(tenant lb.TenantID, f *lb.Frontend) failure 
 		}
 	}
 	for _, s := range f.Shares() {
-		if warning := d.podWarning(dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}); warning.reason != "" {
+		if warning := d.targetWarning(dataplane.PoolRef{Tenant: tenant, Pool: s.Backend.Pool}); warning.reason != "" {
 			return warning
 		}
 	}
 	return failure{}
 }
 
-func (d *diagnosis) podWarning(ref dataplane.PoolRef) failure {
+func (d *diagnosis) targetWarning(ref dataplane.PoolRef) failure {
 	if s := d.pools[ref]; s != nil {
-		return cmp.Or(s.podWarning, s.ejectionWarning())
+		return cmp.Or(s.podWarning, s.ejectionWarning(), s.inconclusiveWarning)
 	}
 	return failure{}
 }

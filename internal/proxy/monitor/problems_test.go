@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -366,4 +367,39 @@ func TestShortageIsReportedOnlyForTheLoadBalancerThatPays(t *testing.T) {
 			t.Errorf("got %+v, want only ConnectionLimitReached for %v", problems, want)
 		}
 	})
+}
+
+func TestAPIServerThatRefusesItsCheckIsAWarning(t *testing.T) {
+	for name, test := range map[string]struct {
+		isMachine bool
+		want      string
+	}{
+		"listed server": {want: clusterv1.ReasonHealthCheckInconclusive},
+		"Machine":       {isMachine: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			config := twoNodeConfig(lb.ForwardNAT)
+			shop := config.Tenants["shop"]
+			shop.Pools["web"].Check.Lenient = true
+			for i := range shop.Groups["nodes"].Targets {
+				shop.Groups["nodes"].Targets[i].IsMachine = test.isMachine
+			}
+			answer := errors.New("status 401")
+			m := New(Options{
+				Probe:        func(lb.Probe) error { return nil },
+				Inconclusive: func(lb.Probe) error { return answer },
+			})
+			expect := func(when, want string) {
+				got := round(m, config)[lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: "shop", Name: "web"}]
+				if got.Reason != want {
+					t.Errorf("%s, %s: got %+v, want the reason %q", name, when, got, want)
+				}
+			}
+
+			expect("in the first round", "")
+			expect("in the second round", test.want)
+			answer = nil
+			expect("after the server has answered", "")
+		})
+	}
 }

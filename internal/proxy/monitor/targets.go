@@ -358,6 +358,11 @@ type poolState struct {
 	// ejectedPod is a target that the data plane has ejected, most recently at ejectedAt.
 	ejectedPod netip.Addr
 	ejectedAt  time.Time
+
+	// wasInconclusive is true if an API server refused its health check in the last round. inconclusiveWarning
+	// is set once that has lasted.
+	wasInconclusive     bool
+	inconclusiveWarning failure
 }
 
 // ejectionHold keeps a warning unchanged while a bad Pod returns for another try.
