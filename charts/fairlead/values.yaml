@@ -163,6 +163,10 @@ agent:
 # Optional permissions of the manager: cluster-api, contour, dns, external-load-balancer, nodes and service-backend.
 permissions: []
 
+# The networks of the nodes, the proxies and the management cluster, as CIDRs. If it is set, the control plane
+# endpoints of new Cluster API Clusters admit only these, and those in a Cluster's fairlead.dev/source-ranges.
+controlPlaneSourceRanges: []
+
 autoJoin:
   # The URL at which workload clusters reach this cluster's API server. If it is set, Cluster API
   # Clusters with the label fairlead.dev/join=true become tenants.

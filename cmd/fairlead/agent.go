@@ -66,6 +66,7 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar((*string)(&o.NodeAddressType), "node-address-type", "InternalIP", "Node address that proxies connect to, InternalIP or ExternalIP; a Node without one uses the other")
 	f.Uint16Var(&o.KubeProxyPort, "kube-proxy-health-port", nodetargets.DefaultHealthPort, "port of kube-proxy's healthzBindAddress, on which proxies check the Nodes")
 	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")
+	addSourceRangesFlag(c, &o.ControlPlaneSourceRanges)
 	f.BoolVar(&o.Tunnel, "tunnel", false,
 		"configure this cluster's connectors if the Tenant has spec.tunnel (Helm value tunnel.enabled, or config/connector)")
 	f.DurationVar(&o.TunnelKeyLifetime, "tunnel-key-lifetime", connectors.DefaultKeyLifetime, "how long a connector uses a WireGuard key")

@@ -44,7 +44,15 @@ manager, but new ones stay pending.`,
 		"CIDRs within which those Clusters get the subnets of their nodes as target ranges (default: none, so they need a tunnel)")
 	f.StringVar(&o.DNSResolver, "dns-resolver", "", "host:port of the DNS server that the DNSResolvable condition asks (default: the system's resolver)")
 	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes and joining Clusters to point to loopback and link-local addresses")
+	addSourceRangesFlag(c, &o.ControlPlaneSourceRanges)
 	f.StringVar(&o.ProxyPlacement.DaemonSet, "daemonset", "", "the proxies' DaemonSet in fairlead-hosts whose nodes the manager chooses, which needs config/rbac/proxy-placement (default: none)")
 	f.IntVar(&o.ProxyPlacement.MaxNodes, "max-proxy-nodes", 5, "number of nodes on which --daemonset runs a proxy, or 0 for all")
 	return c
+}
+
+// addSourceRangesFlag adds the flag that the manager shares with the agent of a management cluster.
+func addSourceRangesFlag(c *cobra.Command, ranges *[]string) {
+	c.Flags().StringSliceVar(ranges, "control-plane-source-ranges", nil,
+		"CIDRs of the nodes, proxies and management cluster; new endpoints of Cluster API Clusters then admit only these, "+
+			"and those in the Cluster's annotation fairlead.dev/source-ranges (default: all clients)")
 }

@@ -69,6 +69,8 @@ type AgentOptions struct {
 	NodePorts syncer.NodePorts
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// ControlPlaneSourceRanges lists the CIDRs that can reach every control plane endpoint that is created for a Cluster.
+	ControlPlaneSourceRanges []string
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the
 	// defaults.
 	PollInterval time.Duration
@@ -92,6 +94,9 @@ var errNoHubNamespace = errors.New("cannot determine this cluster's namespace in
 func RunAgent(ctx context.Context, o AgentOptions) error {
 	if t := o.NodeAddressType; t != "" && t != v1.NodeInternalIP && t != v1.NodeExternalIP {
 		return fmt.Errorf("invalid --node-address-type %q; use InternalIP or ExternalIP", t)
+	}
+	if err := validateSourceRanges(o.ControlPlaneSourceRanges); err != nil {
+		return err
 	}
 	if o.TunnelKeyLifetime < 0 {
 		return fmt.Errorf("invalid --tunnel-key-lifetime %s; use a positive duration", o.TunnelKeyLifetime)
@@ -195,7 +200,11 @@ func capiSetup(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.
 			return nil, fmt.Errorf("creating the management cluster client: %w", err)
 		}
 		m := &setup.Manager{Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: watcher, Component: "fairlead-agent", Poll: o.PollInterval}
-		return capicontroller.SetupRemote(m, hub, metrics, o.AllowLocalControlPlanes)
+		return capicontroller.SetupRemote(m, hub, capicontroller.Options{
+			Metrics:                 metrics,
+			AllowLocalControlPlanes: o.AllowLocalControlPlanes,
+			SourceRanges:            o.ControlPlaneSourceRanges,
+		})
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/proxyplacement"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/manager/leader"
+	"fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"fairlead.dev/fairlead/internal/model/capi/machines"
 	"fairlead.dev/fairlead/internal/model/proxystate"
 	"fairlead.dev/fairlead/internal/model/skew"
@@ -66,6 +67,8 @@ type ManagerOptions struct {
 	Logger      *slog.Logger
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// ControlPlaneSourceRanges lists the CIDRs that can reach every control plane endpoint that is created for a Cluster.
+	ControlPlaneSourceRanges []string
 	// AutoJoinServer is the hub's URL for the agents of labeled Clusters, or "" to ignore the label.
 	AutoJoinServer string
 	// AutoJoinNamespaces lists the namespaces whose Clusters can join.
@@ -93,8 +96,19 @@ func (o *ManagerOptions) autoJoin() (autojoin.Options, error) {
 	return options, nil
 }
 
+// validateSourceRanges checks the flag --control-plane-source-ranges of the manager or the agent.
+func validateSourceRanges(ranges []string) error {
+	if _, err := endpoint.ParseSourceRanges(ranges); err != nil {
+		return fmt.Errorf("--control-plane-source-ranges: %w", err)
+	}
+	return nil
+}
+
 // RunManager runs the manager until ctx is canceled.
 func RunManager(ctx context.Context, o ManagerOptions) error {
+	if err := validateSourceRanges(o.ControlPlaneSourceRanges); err != nil {
+		return err
+	}
 	if _, _, err := net.SplitHostPort(o.DNSResolver); err != nil && o.DNSResolver != "" {
 		return fmt.Errorf("--dns-resolver must be a host and a port, such as 192.0.2.53:53: %w", err)
 	}
@@ -192,17 +206,18 @@ func newManager(
 	}
 	registry := prometheus.NewRegistry()
 	controllers := hubmanager.Options{
-		Logger:                  o.Logger,
-		Controllers:             o.Controllers,
-		Watcher:                 watcher,
-		Metrics:                 registry,
-		WriteFence:              fence,
-		Intervals:               o.Intervals,
-		AllowLocalControlPlanes: o.AllowLocalControlPlanes,
-		AutoJoin:                autoJoin,
-		DNSResolver:             o.DNSResolver,
-		TunnelAliasRange:        aliasRange,
-		ProxyPlacement:          o.ProxyPlacement,
+		Logger:                   o.Logger,
+		Controllers:              o.Controllers,
+		Watcher:                  watcher,
+		Metrics:                  registry,
+		WriteFence:               fence,
+		Intervals:                o.Intervals,
+		AllowLocalControlPlanes:  o.AllowLocalControlPlanes,
+		ControlPlaneSourceRanges: o.ControlPlaneSourceRanges,
+		AutoJoin:                 autoJoin,
+		DNSResolver:              o.DNSResolver,
+		TunnelAliasRange:         aliasRange,
+		ProxyPlacement:           o.ProxyPlacement,
 	}
 	if err := hubmanager.Setup(ctx, mgr, controllers); err != nil {
 		return nil, err

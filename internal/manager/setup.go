@@ -77,6 +77,8 @@ type Options struct {
 	Metrics    prometheus.Registerer
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// ControlPlaneSourceRanges lists the CIDRs that can reach every control plane endpoint that is created for a Cluster.
+	ControlPlaneSourceRanges []string
 	// AutoJoin says which labeled Clusters become Tenants. Setup sets its AllowLocal.
 	AutoJoin autojoin.Options
 	// DNSResolver is the host and port of the DNS server for DNSResolvable, or "" for the system's.
@@ -156,6 +158,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 		ProxyTracker:            s.tracker,
 		Backends:                backends,
 		AllowLocalControlPlanes: o.AllowLocalControlPlanes,
+		SourceRanges:            o.ControlPlaneSourceRanges,
 	})
 }
 

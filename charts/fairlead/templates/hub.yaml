@@ -14,6 +14,7 @@
 {{- $args = append $args "--daemonset=fairlead-proxy" -}}
 {{- if hasKey .Values.proxy "maxNodes" }}{{ $args = append $args (printf "--max-proxy-nodes=%d" (int .Values.proxy.maxNodes)) }}{{ end -}}
 {{- end -}}
+{{- with .Values.controlPlaneSourceRanges }}{{ $args = append $args (print "--control-plane-source-ranges=" (join "," .)) }}{{ end -}}
 {{- with (.Values.tunnel).aliasRange }}{{ $args = append $args (print "--tunnel-alias-range=" .) }}{{ end -}}
 {{- $skip := list -}}
 {{- if not (.Capabilities.APIVersions.Has "flowcontrol.apiserver.k8s.io/v1") }}{{ $skip = list "FlowSchema" "PriorityLevelConfiguration" }}{{ end -}}

@@ -1,4 +1,5 @@
 # For the default template of Cluster API Provider OpenStack.
+# The settings of the disabled load balancer stay, because Fairlead applies their allowedCIDRs.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components: [../common]
@@ -10,11 +11,11 @@ patches:
     spec:
       apiServer:
         enableFloatingIP: false
-        managedLoadBalancer: null
+        managedLoadBalancer: {enabled: false}
 - target: {kind: OpenStackCluster, version: v1beta1}
   patch: |
     kind: OpenStackCluster
     metadata: {name: any}
     spec:
       disableAPIServerFloatingIP: true
-      apiServerLoadBalancer: null
+      apiServerLoadBalancer: {enabled: false}

@@ -51,6 +51,8 @@ type Options struct {
 	Backends     backend.Registry
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// SourceRanges is clusterendpoint.Options.SourceRanges.
+	SourceRanges []string
 }
 
 // Setup adds the controllers to the hub's manager.
@@ -60,10 +62,12 @@ func Setup(m *setup.Manager, o Options) error {
 }
 
 // SetupRemote adds all controllers to the agent of a management cluster. The agent calls enqueue
-// when the hub's status of a LoadBalancer changes.
-func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer, allowLocalControlPlanes bool) (enqueue func(types.NamespacedName), err error) {
+// when the hub's status of a LoadBalancer changes. SetupRemote sets o.Controllers and o.Versions itself.
+func SetupRemote(m *setup.Manager, hub RemoteHub, o Options) (enqueue func(types.NamespacedName), err error) {
 	m.Paused = func() bool { return hub.PauseReason() != "" }
-	queue, err := add(m, Options{Controllers: Names(), Metrics: metrics, Versions: kube.NewVersions(), AllowLocalControlPlanes: allowLocalControlPlanes}, contract.Agent(), hub)
+	o.Controllers = Names()
+	o.Versions = kube.NewVersions()
+	queue, err := add(m, o, contract.Agent(), hub)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +86,7 @@ func add(m *setup.Manager, o Options, component contract.Component, hub RemoteHu
 		case clusterendpoint.Name:
 			err = clusterendpoint.New(clusterendpoint.Options{
 				Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component, RemoteHub: hub,
-				Events: setup.Recorder[*unstructured.Unstructured](m, "Create"),
+				Events: setup.Recorder[*unstructured.Unstructured](m, "Create"), SourceRanges: o.SourceRanges,
 			}).SetupWithManager(m)
 		case externalcontrolplane.Name:
 			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component, AllowLocal: o.AllowLocalControlPlanes}).SetupWithManager(m)

@@ -46,6 +46,9 @@ type InfraRule struct {
 	// Alternative is a clause that says how to use Fairlead with a kind that always creates its own
 	// endpoint. It may be empty.
 	Alternative string
+	// AllowLists holds the path of the field that restricts the clients of the provider's own load balancer,
+	// with one entry for each API version.
+	AllowLists []string
 	// NetworkUsers lists the kinds of load balancers that use the InfraCluster's subnets or security groups,
 	// and so block its deletion.
 	NetworkUsers []string
@@ -68,19 +71,30 @@ func InfraRules() []InfraRule {
 				"keep its load balancer, which stays unused if the Cluster starts with Fairlead's endpoint in spec.controlPlaneEndpoint",
 			NetworkUsers: []string{"AWSNetworkLoadBalancer", "AWSELBClassicLoadBalancer"},
 		},
-		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{
-			{Field: "spec.controlPlaneEnabled", Required: "false", Default: "true"},
-		}},
+		{
+			// With the setting, the provider clears networkSpec.apiServerLB. It still reads that load balancer's
+			// backend pool when it builds the network interface of a control plane Machine (azure/scope/machine.go).
+			Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate,
+			Settings: []Setting{
+				{Field: "spec.controlPlaneEnabled", Required: "false", Default: "true"},
+			},
+			Caveat: "that setting is only for hosted control planes, because Cluster API Provider Azure then cannot create control plane Machines; " +
+				"for those, keep its load balancer, which stays unused if the Cluster starts with Fairlead's endpoint in spec.controlPlaneEndpoint",
+		},
 		{Group: infrastructure, Kind: "HetznerCluster", Policy: PolicyPropagate, Settings: []Setting{
 			{Field: "spec.controlPlaneLoadBalancer.enabled", Required: "false", Default: "true"},
 		}},
 		{Group: infrastructure, Kind: "Metal3Cluster", Policy: PolicyPropagate},
-		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate, Settings: []Setting{
-			{Version: "v1beta1", Field: "spec.disableAPIServerFloatingIP", Required: "true", Default: "false"},
-			{Version: "v1beta1", Field: "spec.apiServerLoadBalancer.enabled", Required: "false", Default: "false"},
-			{Version: "v1beta2", Field: "spec.apiServer.enableFloatingIP", Required: "false", Default: "true"},
-			{Version: "v1beta2", Field: "spec.apiServer.managedLoadBalancer.enabled", Required: "false", Default: "false"},
-		}},
+		{
+			Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate,
+			Settings: []Setting{
+				{Version: "v1beta1", Field: "spec.disableAPIServerFloatingIP", Required: "true", Default: "false"},
+				{Version: "v1beta1", Field: "spec.apiServerLoadBalancer.enabled", Required: "false", Default: "false"},
+				{Version: "v1beta2", Field: "spec.apiServer.enableFloatingIP", Required: "false", Default: "true"},
+				{Version: "v1beta2", Field: "spec.apiServer.managedLoadBalancer.enabled", Required: "false", Default: "false"},
+			},
+			AllowLists: []string{"spec.apiServerLoadBalancer.allowedCIDRs", "spec.apiServer.managedLoadBalancer.allowedCIDRs"},
+		},
 		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{
 			{Field: "spec.externalManagedControlPlane", Required: "true", Default: "false"},
 		}},
@@ -135,21 +149,23 @@ func (i *InfraCluster) missingSettings() []string {
 		if s.Version != "" && s.Version != i.Version {
 			continue
 		}
-		value, at := s.Default, any(i.Spec)
-		for _, name := range strings.Split(strings.TrimPrefix(s.Field, "spec."), ".") {
-			fields, ok := at.(map[string]any)
-			if !ok {
-				at = nil
-				break
-			}
-			at = fields[name]
-		}
-		if at != nil {
-			value = fmt.Sprint(at)
+		value := s.Default
+		if set := i.valueOf(s.Field); set != nil {
+			value = fmt.Sprint(set)
 		}
 		if value != s.Required {
 			out = append(out, s.Field+"="+s.Required)
 		}
 	}
 	return out
+}
+
+// valueOf returns the value of a field such as "spec.a.b", or nil if it is unset.
+func (i *InfraCluster) valueOf(field string) any {
+	value := any(i.Spec)
+	for name := range strings.SplitSeq(strings.TrimPrefix(field, "spec."), ".") {
+		fields, _ := value.(map[string]any)
+		value = fields[name]
+	}
+	return value
 }

@@ -41,6 +41,9 @@ func (r *Reconciler) reportBlocked(c *unstructured.Unstructured, infra, control 
 	if cause := cmp.Or(bindPortCause(control, lbs.primary), missingPortCause(c, control, lbs.primary)); cause != "" {
 		r.recordEvent(c, "Warning", EventPortMissing, diagnostic.Sentence(cause))
 	}
+	if cause := r.sourceRangesCause(c, control, infra.InfraCluster(), lbs.primary); cause != "" {
+		r.recordEvent(c, "Warning", EventSourceRangesMismatch, diagnostic.Sentence(cause))
+	}
 	if cause := unusedEndpointCause(c, infra, control); cause != "" && lbs.primary != nil {
 		r.recordEvent(c, "Warning", EventEndpointUnused, diagnostic.Sentence(cause))
 	}

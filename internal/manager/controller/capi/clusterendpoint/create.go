@@ -35,7 +35,7 @@ const (
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It never
 // updates or deletes one, even if the annotation is removed, because only a user should remove a control
 // plane's address. Since it cannot correct the LoadBalancer later, it waits until the InfraCluster and the
-// control plane object exist, which determine the address and ports.
+// control plane object exist, which determine the address, ports and source ranges.
 func (r *Reconciler) ensureLoadBalancer(
 	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, lbs *loadBalancerSet, facts *rules.Input,
 ) error {
@@ -72,6 +72,11 @@ func (r *Reconciler) ensureLoadBalancer(
 	}
 
 	l := desiredLoadBalancer(c, named, class, requested, ports)
+	l.Spec.SourceRanges, err = r.desiredSourceRanges(c, control, facts.InfraCluster)
+	if err != nil {
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(err.Error()))
+		return nil
+	}
 	if err := kube.Create(ctx, r.Client, l); err != nil {
 		err = fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
@@ -110,18 +115,26 @@ func hasTopology(c *unstructured.Unstructured) bool {
 // It returns an error if the annotation that lists them is invalid.
 func additionalPorts(c *unstructured.Unstructured, control contract.Reference) ([]int32, error) {
 	const annotation = clusterv1.AdditionalPortsAnnotation
-	for _, annotations := range []map[string]string{c.GetAnnotations(), control.Annotations()} {
-		list, ok := annotations[annotation]
-		if !ok {
-			continue
-		}
-		ports, err := rules.ParsePorts(list)
-		if err != nil {
-			return nil, fmt.Errorf("in the annotation %s, %w: use a list such as 8132,9443", annotation, err)
-		}
-		return ports, nil
+	list, isSet := annotationOf(c, control, annotation)
+	if !isSet {
+		return rules.DefaultAdditionalPorts(control.Kind.Kind), nil
 	}
-	return rules.DefaultAdditionalPorts(control.Kind.Kind), nil
+
+	ports, err := rules.ParsePorts(list)
+	if err != nil {
+		return nil, fmt.Errorf("in the annotation %s, %w: use a list such as 8132,9443", annotation, err)
+	}
+	return ports, nil
+}
+
+// annotationOf returns an annotation of Cluster c, or else of its control plane object, where a ClusterClass
+// can set it.
+func annotationOf(c *unstructured.Unstructured, control contract.Reference, key string) (value string, isSet bool) {
+	if value, isSet := c.GetAnnotations()[key]; isSet {
+		return value, true
+	}
+	value, isSet = control.Annotations()[key]
+	return value, isSet
 }
 
 // desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the requested

@@ -40,6 +40,9 @@ type Options struct {
 	// RemoteHub gives access to the hub from a separate management cluster. It is nil if the
 	// controller runs in the hub.
 	RemoteHub RemoteHub
+	// SourceRanges lists the CIDRs of the nodes and the management cluster. If there are any, the LoadBalancers
+	// that the controller creates admit only them, and the clients that their Cluster requests.
+	SourceRanges []string
 }
 
 // RemoteHub gives access to a hub outside the management cluster. It must be safe for concurrent
@@ -206,10 +209,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		requeue = unverifiedFor
 	case facts.Missing != "" && facts.PauseReason == "" && lbs.awaitsCreationOrPublication(c):
 		requeue = missingPollInterval(c)
-	case lbs.primary == nil && control.Name != "" && !contract.Endpoint(c).IsComplete():
+	case lbs.primary == nil && control.Name != "" && (named != "" || !contract.Endpoint(c).IsComplete()):
 		requeue = pollInterval // The control plane object is not watched, and its annotations may yet change.
 	case requeue == 0 && lbs.roleUnknown:
 		requeue = namePollInterval
+	case requeue == 0 && lbs.primary != nil && len(r.SourceRanges) > 0:
+		requeue = namePollInterval // The source ranges on the control plane object or the InfraCluster can change.
 	}
 	if facts.PauseReason == "" {
 		r.reportBlocked(c, infra, control, lbs, plan)
