@@ -30,7 +30,9 @@ groups:
         With the reason LeaseExpired, drains and address releases wait for the proxy. Restart it, or make sure
         that its host is off and run "kubectl fairlead fence {{ $labels.proxy }}".
   - alert: FairleadAddressPoolAlmostFull
-    expr: sum by (pool) (fairlead_pool_addresses{state="free"}) / sum by (pool) (fairlead_pool_addresses) < 0.1
+    # A pool with a single address sets that address aside for one load balancer, and is meant to be full.
+    expr: >-
+      sum by (pool) (fairlead_pool_addresses{state="free"}) / (sum by (pool) (fairlead_pool_addresses) > 1) < 0.1
     for: 15m
     annotations:
       summary: AddressPool {{ $labels.pool }} has less than 10% of its addresses free

@@ -90,7 +90,9 @@ func (v *Overview) addPools(o *inspect.Objects) {
 			}
 			continue
 		}
-		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 {
+		// A pool with a single address sets that address aside for one load balancer, and is meant to be full.
+		isSingle := p.Status.Allocated+p.Status.Releasing == 1 && len(p.Status.Reserved) == 0
+		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 && !isSingle {
 			v.add(Problem{State: output.Warning, Object: "AddressPool " + p.Name, Reason: clusterv1.ReasonPoolExhausted,
 				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Allocated, p.Status.Releasing)})
 		}
