@@ -46,7 +46,7 @@ const OwnEndpointFix = "Serve the hub's API server without this hub, for example
 // hub's nodes, resolves to an address that the hub has allocated. It skips names that do not resolve. It also
 // returns nil if the user may not read Addresses, or if their CRD is missing.
 func CheckOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, endpoint string) error {
-	for _, server := range append([]string{endpoint}, nodeEndpoints(ctx, hub)...) {
+	for _, server := range append([]string{endpoint}, NodeEndpoints(ctx, hub)...) {
 		for _, key := range allocationsOf(ctx, dns, server) {
 			err := hub.Get(ctx, client.ObjectKey{Name: key.Name()}, &v1alpha1.Address{})
 			switch {
@@ -60,11 +60,24 @@ func CheckOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, endp
 	return nil
 }
 
-// nodeEndpoints returns the URLs in the ConfigMap cluster-info. It ignores errors, because only kubeadm creates
-// that ConfigMap.
-func nodeEndpoints(ctx context.Context, hub client.Reader) (servers []string) {
+// IsOwnEndpoint reports whether the URL endpoint, or the one that kubeadm publishes for the hub's nodes,
+// resolves to address. The hub must never serve such an address; see OwnEndpointError.
+func IsOwnEndpoint(ctx context.Context, hub client.Reader, dns Resolver, endpoint string, address netip.Addr) bool {
+	for _, server := range append([]string{endpoint}, NodeEndpoints(ctx, hub)...) {
+		for _, key := range allocationsOf(ctx, dns, server) {
+			if key.Address.Unmap() == address {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// NodeEndpoints returns the URLs at which a cluster's nodes reach its API servers, according to the ConfigMap
+// cluster-info. It ignores errors, because only kubeadm creates that ConfigMap.
+func NodeEndpoints(ctx context.Context, cluster client.Reader) (servers []string) {
 	var info corev1.ConfigMap
-	if err := hub.Get(ctx, client.ObjectKey{Namespace: metav1.NamespacePublic, Name: "cluster-info"}, &info); err != nil {
+	if err := cluster.Get(ctx, client.ObjectKey{Namespace: metav1.NamespacePublic, Name: "cluster-info"}, &info); err != nil {
 		return nil
 	}
 	config, err := clientcmd.Load([]byte(info.Data["kubeconfig"]))
@@ -72,8 +85,8 @@ func nodeEndpoints(ctx context.Context, hub client.Reader) (servers []string) {
 		return nil
 	}
 
-	for _, cluster := range config.Clusters {
-		servers = append(servers, cluster.Server)
+	for _, entry := range config.Clusters {
+		servers = append(servers, entry.Server)
 	}
 	return servers
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/migrate"
 	"github.com/spf13/cobra"
 )
@@ -31,11 +32,14 @@ func newMigrateCheckCommand() *cobra.Command {
 	o := migrateFlags{}
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Report which hosts, Gateways and Services can move to Fairlead",
+		Short: "Report which hosts, Gateways, Services and control planes can move to Fairlead",
 		Long: `Report for each Ingress host and each Service of type LoadBalancer whether it is ready, changes
 its behavior, or is blocked. The check includes the ConfigMap and flags of ingress-nginx, and the
 annotations of MetalLB and kube-vip. It assumes a class that uses Envoy. It also covers Gateways
 and their routes, with the policies and filters of other implementations.
+
+For a control plane, it reports the virtual IP and what would change. To learn whether the proxies
+can announce that address, select the hub with --context, and the cluster with --tenant-context.
 
 The command is read-only, and does not need Fairlead to be installed. It reads all namespaces of the
 current cluster, or the manifests in --filename. Of a cluster's Secrets, it reads only the metadata.
@@ -49,6 +53,9 @@ Exit codes:
   2  usage, connection or permission error`,
 		Example: `  # Check the current cluster, and write a class for each ingress-nginx controller
   fairlead migrate check --write-classes classes.yaml
+
+  # Check a cluster, and whether the hub's proxies can take over its virtual IP
+  fairlead migrate check --context hub --tenant-context prod-us
 
   # Check a kustomization
   kubectl kustomize overlays/production | fairlead migrate check -f -
@@ -67,6 +74,10 @@ Exit codes:
 			objects, err := o.readObjects(cmd)
 			if err != nil {
 				return ExitError{2, err}
+			}
+
+			if err := o.readHub(cmd, objects); err != nil {
+				return ExitError{2, fmt.Errorf("reading the hub: %w", err)}
 			}
 
 			objects.Tunnel = o.tunnel
@@ -112,4 +123,22 @@ func (o *migrateFlags) readObjects(cmd *cobra.Command) (*migrate.Objects, error)
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	return migrate.ReadCluster(ctx, cluster.Client)
+}
+
+// readHub adds the hub to the input, if a control plane needs it. Beside files or a tenant cluster, the hub must be
+// selected explicitly. Otherwise, the checked cluster may itself be the hub.
+func (o *migrateFlags) readHub(cmd *cobra.Command, objects *migrate.Objects) error {
+	checksOtherInput := len(o.filenames) > 0 || o.hasTenantCluster()
+	isSelected := o.kubeconfig != "" || o.context != ""
+	if !objects.HasControlPlane() || checksOtherInput && !isSelected {
+		return nil
+	}
+
+	return o.withHub(cmd, func(ctx context.Context, hub *inspect.Hub) error {
+		err := objects.ReadHub(ctx, hub)
+		if !checksOtherInput && isHubAPIMissing(err) {
+			return nil
+		}
+		return err
+	})
 }

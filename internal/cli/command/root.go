@@ -32,6 +32,7 @@ func NewRoot() *cobra.Command {
 	root.AddCommand(
 		newCheckCommand(),
 		newDrainCommand(),
+		newEndpointCommand(),
 		newExplainCommand(),
 		newFenceCommand(),
 		newJoinCommand(),

@@ -16,6 +16,7 @@ const (
 	NamesOfTenants       = "tenants"
 	NamesOfServices      = "services"
 	NamesOfLoadBalancers = "loadbalancers"
+	NamesOfEndpoints     = "endpoints"
 	NamesOfNodes         = "nodes"
 	NamesOfAddresses     = "addresses"
 	NamesOfProxies       = "proxies"
@@ -62,7 +63,7 @@ func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, 
 		o.TargetGroups, err = List(ctx, h, o, resource, &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, client.InNamespace(namespace))
 		for _, g := range o.TargetGroups {
 			switch {
-			case resource == NamesOfTargetGroups:
+			case resource == NamesOfTargetGroups, resource == NamesOfEndpoints && g.Labels[v1alpha1.LabelEndpoint] == g.Name:
 				out = append(out, g.Name)
 			case resource == NamesOfTargets+g.Name, resource == NamesOfNodes && IsAgentNodeGroup(g):
 				for i := range g.Spec.Targets {

@@ -25,6 +25,12 @@ type Objects struct {
 	ConfigMaps     []corev1.ConfigMap
 	Deployments    []appsv1.Deployment
 	DaemonSets     []appsv1.DaemonSet
+	// Pods holds the Pods in files, or those in a cluster's namespace kube-system.
+	Pods []corev1.Pod
+	// Endpoint is the host and port that a cluster's nodes use for its API servers, if kubeadm has published it.
+	Endpoint string
+	// Hub describes the hub that would serve the control plane. It is nil if none was read.
+	Hub *Hub
 	// Others holds objects of other kinds, such as those of the Gateway API, but no Secrets.
 	Others []unstructured.Unstructured
 	// ForbiddenKinds lists the kinds for Others that the user may not list in the cluster.
@@ -88,6 +94,9 @@ func ReadCluster(ctx context.Context, c client.Reader) (*Objects, error) {
 		return nil, err
 	}
 	if err := o.readSecretNames(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := o.readControlPlane(ctx, c); err != nil {
 		return nil, err
 	}
 	if err := o.readGateways(ctx, c); err != nil {
@@ -165,6 +174,8 @@ func (o *Objects) addDocument(document []byte, meta metav1.TypeMeta) error {
 		return appendObject(&o.IngressClassParameters, document)
 	case "v1 Service":
 		return appendObject(&o.Services, document)
+	case "v1 Pod":
+		return appendObject(&o.Pods, document)
 	case "v1 ConfigMap":
 		return appendObject(&o.ConfigMaps, document)
 	case "apps/v1 Deployment":

@@ -41,7 +41,7 @@ type Finding struct {
 	Difference ingressnginx.DifferenceID `json:"difference,omitempty"`
 }
 
-// Result is the verdict for a host, a Service or a class. Its state is that of its worst finding.
+// Result is the verdict for a host, a Service, a control plane or a class. Its state is that of its worst finding.
 // For a host, that includes the findings of its class that concern it.
 type Result struct {
 	Name  string `json:"name"`
@@ -82,6 +82,8 @@ type Report struct {
 	Classes  []Result `json:"classes"`
 	Hosts    []Result `json:"hosts"`
 	Services []Result `json:"services"`
+	// ControlPlanes has an entry for each control plane endpoint, named by its host and port.
+	ControlPlanes []Result `json:"controlPlanes,omitempty"`
 	// Moves lists the Ingresses that no blocked host holds back, in the order in which to copy them.
 	Moves []Move `json:"moves"`
 	// GatewayAPI holds Gateways, routes, and the policies of other implementations.
@@ -94,9 +96,9 @@ type Report struct {
 	Skipped []Skipped `json:"skipped,omitempty"`
 }
 
-// Check computes the report of "migrate check": whether each ingress-nginx host, Gateway and Service of type
-// LoadBalancer can move to Fairlead unchanged, changes its behavior, or is blocked. The report also has the
-// classes that replace ingress-nginx, and notes on what was not checked.
+// Check computes the report of "migrate check": whether each ingress-nginx host, Gateway, Service of type
+// LoadBalancer and control plane endpoint can move to Fairlead unchanged, changes its behavior, or is blocked.
+// The report also has the classes that replace ingress-nginx, and notes on what was not checked.
 func Check(objects *Objects) Report {
 	plan := planClasses(objects)
 	hosts, moves := checkHosts(objects, plan.classes)
@@ -105,6 +107,8 @@ func Check(objects *Objects) Report {
 		Hosts:    hosts,
 		Moves:    moves,
 		Services: checkServices(objects),
+
+		ControlPlanes: checkControlPlanes(objects),
 	}
 	for _, c := range plan.classes {
 		r.Classes = append(r.Classes, c.result)
@@ -113,11 +117,12 @@ func Check(objects *Objects) Report {
 
 	r.Skipped = objects.Skipped
 	_, important := countSkipped(r.Skipped)
-	r.OK = important == 0 && countState(slices.Concat(r.Classes, r.Hosts, r.Services), Blocked) == 0
+	r.OK = important == 0 && countState(slices.Concat(r.Classes, r.Hosts, r.Services, r.ControlPlanes), Blocked) == 0
 
 	r.addGateways(objects)
-	if len(r.Hosts)+len(r.Services)+len(r.GatewayAPI) == 0 {
-		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx, no Gateway and no Service of type LoadBalancer.")
+	if len(r.Hosts)+len(r.Services)+len(r.GatewayAPI)+len(r.ControlPlanes) == 0 {
+		r.Notes = append(r.Notes, "Nothing was checked. There is no Ingress of ingress-nginx, no Gateway, no Service of type LoadBalancer "+
+			"and no control plane endpoint.")
 	}
 	if len(r.Services) > 0 {
 		r.Notes = append(r.Notes, "The hub's address pools were not checked. They must contain the addresses that Services keep, "+
@@ -158,6 +163,7 @@ func (r Report) WriteText(w io.Writer) error {
 	writeResults(p, "Class", r.Classes)
 	writeResults(p, "Host", r.Hosts)
 	writeResults(p, "Service", r.Services)
+	writeResults(p, controlPlaneKind, r.ControlPlanes)
 	writeGatewayResults(p, r.GatewayAPI)
 	writeSkipped(p, r.Skipped)
 	for _, note := range r.Notes {
@@ -167,6 +173,9 @@ func (r Report) WriteText(w io.Writer) error {
 	const summary = "%s: %d ready, %d with changes, %d blocked"
 	p.Line(summary, "Hosts", countState(r.Hosts, Ready), countState(r.Hosts, Changes), countState(r.Hosts, Blocked))
 	p.Line(summary, "Services", countState(r.Services, Ready), countState(r.Services, Changes), countState(r.Services, Blocked))
+	if planes := r.ControlPlanes; len(planes) > 0 {
+		p.Line(summary, "Control planes", countState(planes, Ready), countState(planes, Changes), countState(planes, Blocked))
+	}
 	writeGatewaySummary(p, summary, r.GatewayAPI)
 	writeSkippedSummary(p, r.Skipped)
 	return p.Err()
