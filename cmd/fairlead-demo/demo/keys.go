@@ -20,6 +20,7 @@ import (
 const keyHelp = `Keys:
   n   stop or start node-2 in prod-eu
   d   drain node-3 in prod-eu, or undo the drain
+  a   stop or start one of the two API servers of prod-eu
   h   stop or start the hub's API server
   p   disconnect the proxy edge-2 from the hub, or reconnect it
   r   replace the hub with an empty cluster
@@ -29,9 +30,10 @@ const keyHelp = `Keys:
 // keyHandler injects and reverts faults when the user presses keys.
 type keyHandler struct {
 	*fleet.Fleet
-	out *screen
+	out      *screen
+	endpoint *fleet.APIEndpoint
 
-	nodeStopped, nodeDrained, hubStopped, proxyDisconnected bool
+	nodeStopped, nodeDrained, serverStopped, hubStopped, proxyDisconnected bool
 	// replacingHub is true from the start of a hub replacement until the new hub has recovered all
 	// LoadBalancers.
 	replacingHub atomic.Bool
@@ -83,6 +85,12 @@ func (k *keyHandler) handle(ctx context.Context, key byte) error {
 		node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-3"}}
 		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, clusterv1.DisabledAnnotation, value)
 		return k.toggle(&k.nodeDrained, tenant.API.Patch(ctx, node, client.RawPatch(types.MergePatchType, patch)), message)
+	case 'a':
+		if k.serverStopped {
+			return k.toggle(&k.serverStopped, k.endpoint.StartServer(), "Started the API server. It gets traffic once it is ready.")
+		}
+		k.out.printf("Shutting down the API server %s ...", k.endpoint.Servers[1])
+		return k.toggle(&k.serverStopped, k.endpoint.StopServer(ctx), "Stopped the API server. Its clients now use the other one.")
 	case 'h':
 		if k.hubStopped {
 			return k.toggle(&k.hubStopped, k.Hub.StartAPIServer(ctx), "Started the hub. Pending changes now take effect.")
@@ -143,6 +151,9 @@ func (k *keyHandler) replaceHub(ctx context.Context) error {
 		return err
 	}
 	if err := k.Reinstall(ctx); err != nil {
+		return err
+	}
+	if err := k.endpoint.Restore(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

@@ -35,6 +35,10 @@ const (
 func Run(ctx context.Context, o Options) error {
 	out := &screen{out: o.Out, terminal: o.Terminal}
 	return withFleet(ctx, o, out, nil, func(f *fleet.Fleet) error {
+		endpoint, err := f.StartSecondAPIServer(f.Tenants[0])
+		if err != nil {
+			return err
+		}
 		for _, tenant := range f.Tenants {
 			if err := f.ApplyExample(ctx, tenant.Cluster, "web.yaml"); err != nil {
 				return err
@@ -47,19 +51,31 @@ func Run(ctx context.Context, o Options) error {
 		if err := f.AssignIngressHost(ctx, f.Tenants[0]); err != nil {
 			return err
 		}
+		if err := endpoint.Create(ctx); err != nil {
+			return err
+		}
+		clients, err := startAPIClients(ctx, f, endpoint)
+		if err != nil {
+			return err
+		}
+		defer clients.stop()
+
 		printInstructions(out, f, ingress)
-		keys := &keyHandler{Fleet: f, out: out}
+		keys := &keyHandler{Fleet: f, out: out, endpoint: endpoint}
 		var listener sync.WaitGroup
 		defer listener.Wait()
-		if err := startDashboard(ctx, out, f, &listener); err != nil {
+		url, err := startDashboard(ctx, out, f, &listener)
+		if err != nil {
 			return fmt.Errorf("starting the dashboard: %w", err)
 		}
+		out.printf("Open the dashboard in a browser:\n  %s\n", url)
 		if o.Keys != nil {
 			out.printf("%s", keyHelp)
 			listener.Go(func() { keys.listen(ctx, o.Keys) })
 		}
 		out.printf("Press Ctrl-C to stop the demo.\n")
 		v := &view{Fleet: f, screen: out, generator: traffic.NewGenerator(), streams: map[servicePort]*stream{}, hubIncomplete: keys.replacingHub.Load}
+		v.apiClients, v.apiStream = clients, stream{before: map[string]traffic.Count{}}
 		defer v.generator.Stop()
 		v.generator.Add(ctx, traffic.Service{Name: ingress.Hostname, Rate: ingressRate, Routes: ingress.Routes})
 		v.run(ctx)
@@ -69,33 +85,32 @@ func Run(ctx context.Context, o Options) error {
 }
 
 // startDashboard serves the dashboard on a free port until ctx is canceled.
-func startDashboard(ctx context.Context, out *screen, f *fleet.Fleet, running *sync.WaitGroup) error {
+func startDashboard(ctx context.Context, out *screen, f *fleet.Fleet, running *sync.WaitGroup) (url string, _ error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
-		return err
+		return "", err
 	}
 	config := f.Hub.RESTConfig()
 	config.QPS = -1 // The dashboard limits its own reads.
 	hub, err := inspect.NewHub(config, scheme)
 	if err != nil {
-		return err
+		return "", err
 	}
 	manager, err := telemetrystream.NewClient(config, telemetrystream.Manager)
 	if err != nil {
-		return err
+		return "", err
 	}
 
 	l, err := dashboard.Listen("127.0.0.1:0")
 	if err != nil {
-		return err
+		return "", err
 	}
-	out.printf("Open the dashboard in a browser:\n  http://%s/\n", l.Addr())
 	running.Go(func() {
 		if err := dashboard.Serve(ctx, l, hub, manager.Rates, 10*time.Second); err != nil {
 			out.printf("The dashboard stopped: %v", err)
 		}
 	})
-	return nil
+	return fmt.Sprintf("http://%s/", l.Addr()), nil
 }
 
 func printInstructions(out *screen, f *fleet.Fleet, ingress fleet.Ingress) {
@@ -128,6 +143,9 @@ type view struct {
 	generator     *traffic.Generator
 	streams       map[servicePort]*stream
 	hubIncomplete func() bool
+	// apiClients use the control plane endpoint, and apiStream holds their previous counts.
+	apiClients *apiClients
+	apiStream  stream
 	// balancers and groups are the last complete state read from the hub.
 	balancers clusterv1.LoadBalancerList
 	groups    v1alpha1.TargetGroupList
@@ -208,12 +226,19 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 				continue
 			}
 			key := servicePort{tenant: b.Namespace, service: name, port: uint16(port.Port)}
+			isEndpoint := b.Labels[v1alpha1.LabelEndpoint] == v.Tenants[0].Name()
+			if isEndpoint {
+				key.tenant, key.service = b.Name, "kubernetes"
+			}
 			row := fmt.Sprintf("%-24s %-12s %-8s ", key, address, targets[b.Namespace])
 			if problem := portProblem(&b, port.Port); problem != "" {
 				rows = append(rows, row+problem)
 				continue
 			}
-			if port.Protocol == clusterv1.ProtocolUDP || port.Protocol == clusterv1.ProtocolSCTP {
+			if isEndpoint {
+				apiCounts, _ := v.apiClients.results()
+				rows = append(rows, row+v.apiStream.describe(apiCounts))
+			} else if port.Protocol == clusterv1.ProtocolUDP || port.Protocol == clusterv1.ProtocolSCTP {
 				rows = append(rows, row+"ready, but idle: the demo sends only TCP traffic")
 			} else if a, err := netip.ParseAddr(address); err == nil {
 				key.address = a
@@ -258,6 +283,11 @@ func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 		v.streams[key] = &stream{remove: v.generator.Add(context.Background(), s), before: map[string]traffic.Count{}}
 		return "pending"
 	}
+	return l.describe(counts)
+}
+
+// describe returns the number of requests since the last call, and the total failures through each proxy.
+func (l *stream) describe(counts []traffic.Count) string {
 	sent, failed := int64(0), []string{}
 	for _, c := range counts {
 		sent += c.Sent - l.before[c.Route].Sent

@@ -27,6 +27,8 @@ type tour struct {
 	web map[*fleet.Tenant]netip.Addr
 	// webPort is the port of those Services.
 	webPort uint16
+	// endpoint is the control plane endpoint of eu.
+	endpoint *fleet.APIEndpoint
 }
 
 // Tour verifies the main features and prints one line per step. It stops at the first step that
@@ -37,12 +39,17 @@ func Tour(ctx context.Context, o Options) error {
 	start, out := time.Now(), &screen{out: o.Out}
 	onCrash := func(message string) { cancel(errors.New(message)) }
 	return withFleet(ctx, o, out, onCrash, func(f *fleet.Fleet) error {
+		endpoint, err := f.StartSecondAPIServer(f.Tenants[0])
+		if err != nil {
+			return err
+		}
 		t := &tour{
-			Fleet:   f,
-			eu:      f.Tenants[0],
-			us:      f.Tenants[1],
-			web:     map[*fleet.Tenant]netip.Addr{},
-			webPort: f.Network.Port(fleet.WebPort),
+			endpoint: endpoint,
+			Fleet:    f,
+			eu:       f.Tenants[0],
+			us:       f.Tenants[1],
+			web:      map[*fleet.Tenant]netip.Addr{},
+			webPort:  f.Network.Port(fleet.WebPort),
 		}
 		steps := []struct {
 			name string
@@ -57,6 +64,7 @@ func Tour(ctx context.Context, o Options) error {
 			{"Serve Ingresses", t.serveIngresses},
 			{"Exhaust a pool", t.exhaustPool},
 			{"Explain a problem", t.explainProblem},
+			{"Stop an API server", t.stopAPIServer},
 			{"Stop the hub", t.stopHub},
 			{"Delete a Service", t.deleteService},
 		}

@@ -91,6 +91,8 @@ type Fleet struct {
 	Proxies []*Proxy
 	// OtherProxies are the proxies that StartPool has started.
 	OtherProxies []*Component
+	// endpointRelays connect the nodes' network namespace to the servers of an APIEndpoint.
+	endpointRelays []*Relay
 
 	mu      sync.Mutex
 	crashes []string
@@ -346,7 +348,7 @@ func (f *Fleet) TakeCrashes() []string {
 // Stop kills all processes and releases the network. It does not delete Dir; call Remove for that.
 func (f *Fleet) Stop() error {
 	var errs []error
-	programs, relays := []*Component{f.Manager}, []*Relay{}
+	programs, relays := []*Component{f.Manager}, slices.Clone(f.endpointRelays)
 	for _, p := range f.Proxies {
 		programs, relays = append(programs, p.Component), append(relays, p.relay)
 	}

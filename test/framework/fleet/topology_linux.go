@@ -119,6 +119,10 @@ func connectOnWrite(_, _ string, socket syscall.RawConn) (err error) {
 // clientsPath returns the path of the network namespace of a proxy's clients.
 func (w *topology) clientsPath(number int) string { return w.clients[number-1].Path() }
 
+func (w *topology) listenOnNode(a netip.AddrPort) (net.Listener, error) {
+	return w.nodes.Listen("tcp", a.String())
+}
+
 func (w *topology) relayToNodes(a netip.AddrPort) (*Relay, error) { return relay(w.nodes, a) }
 
 func (w *topology) relayToProxy(number int, a netip.AddrPort) (*Relay, error) {

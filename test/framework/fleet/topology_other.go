@@ -4,6 +4,7 @@ package fleet
 
 import (
 	"errors"
+	"net"
 	"net/netip"
 
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -22,6 +23,9 @@ func (*topology) nodesHost() testkit.Host    { return nil }
 func (*topology) proxyHost(int) testkit.Host { return nil }
 func (*topology) dialProxy(int) traffic.Dial { return nil }
 func (*topology) clientsPath(int) string     { return "" }
+func (*topology) listenOnNode(netip.AddrPort) (net.Listener, error) {
+	return nil, errors.New("network namespaces need Linux")
+}
 func (*topology) relayToNodes(netip.AddrPort) (*Relay, error) {
 	return nil, errors.New("network namespaces need Linux")
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -44,6 +45,8 @@ type ControlPlane struct {
 	controllers *Process
 	hollow      *Process // runs the simulated nodes; nil before StartNodes
 	nodes       []NodeSpec
+	// secondAPIServer is nil before AddAPIServer.
+	secondAPIServer *Process
 }
 
 // Start starts a control plane and waits until the API server is ready and the default
@@ -267,12 +270,25 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 	return c.waitReady(ctx)
 }
 
+// AddAPIServer starts a second API server at the address .2 of the subnet, with further flags, and does not wait
+// until it is ready. It shares the first one's etcd and certificate. Call it at most once.
+func (c *ControlPlane) AddAPIServer(flags ...string) (_ *Process, address netip.AddrPort, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	first := c.apiServer.Command()
+	address = netip.AddrPortFrom(c.subnet.host(2), c.ports.apiServer)
+	args := slices.Concat(first.Args, []string{"--bind-address=" + address.Addr().String()}, flags)
+	c.secondAPIServer, err = c.startProgram(nil, "apiserver-2", first.Path, args)
+	return c.secondAPIServer, address, err
+}
+
 // Stop kills all processes and removes the directory if it is temporary.
 func (c *ControlPlane) Stop(context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var errs []error
-	for _, p := range []*Process{c.hollow, c.controllers, c.apiServer, c.etcd} {
+	for _, p := range []*Process{c.hollow, c.controllers, c.secondAPIServer, c.apiServer, c.etcd} {
 		if p != nil {
 			errs = append(errs, p.Kill())
 		}
