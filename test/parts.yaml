@@ -276,6 +276,14 @@ long:
   packages: [test/announce]
   tests: ClientsLeaveFailedAPIServer
   covers: [internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/nftables]
+- name: endpoint
+  about: A kubeadm cluster behind "endpoint create", and a takeover from keepalived and, if it is on PATH, kube-vip
+  estimatedMinutes: 15
+  needs: [cluster-images, systemctl, keepalived, haproxy, conntrack]
+  packages: [test/cluster]
+  tests: EndpointWithoutClusterAPI|TakeOverVirtualIP
+  covers: [internal/cli/endpoint, internal/cli/migrate/controlplane.go, internal/proxy/announce/probe.go,
+    docs/guides/control-plane-kubeadm.md, docs/guides/migrate-control-plane.md]
 - name: cold-start
   about: A pool of static Pods that returns from a power cut without the hub, and a proxy under systemd
   sharesMachine: true
@@ -404,6 +412,14 @@ long:
   covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
     internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
+- name: capi-endpoint
+  about: Source ranges from a Cluster, and a takeover by rollout from keepalived and, if it is on PATH, kube-vip
+  estimatedMinutes: 18
+  needs: [cluster-images, kube, capi, conntrack, keepalived, haproxy, curl]
+  packages: [test/capi]
+  tests: ControlPlaneSourceRanges|TakeOverVirtualIP
+  covers: [internal/model/capi/machines, internal/manager/controller/capi/clusterendpoint, internal/proxy/announce/probe.go,
+    docs/guides/control-plane-endpoint.md, docs/guides/migrate-control-plane.md]
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
   sharesMachine: true

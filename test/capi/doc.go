@@ -18,6 +18,9 @@
 // TestKubeadmClusterFromClusterAPI simulates no Machines. Its infrastructure provider runs the real
 // bootstrap data on the hosts of package cluster, so it also needs make cluster-images and HAProxy.
 //
+// TestTakeOverVirtualIP and TestControlPlaneSourceRanges use the same provider. The first needs keepalived, and
+// also takes over from kube-vip if that program is on PATH.
+//
 // TestClusterOnVSphere and TestClusterOnAWS run the same hosts as the virtual machines of the real
 // providers, which talk to vcsim and moto. They follow docs/guides/cluster-api-recipes.md.
 //

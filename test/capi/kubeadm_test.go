@@ -48,7 +48,7 @@ func TestKubeadmClusterFromClusterAPI(t *testing.T) {
 	t.Setenv("GOGC", "400") // Trade memory for CPU time in the management cluster.
 	l := startLab(t)
 	l.startClusterAPI()
-	l.startMachineProvider()
+	l.startMachineProvider(labHosts)
 	l.installFairlead()
 	l.startProxies()
 	l.startHAProxy()
@@ -60,13 +60,16 @@ func TestKubeadmClusterFromClusterAPI(t *testing.T) {
 	l.deleteCluster()
 }
 
-// installFairlead installs the hub's chart and starts the manager.
-func (l *lab) installFairlead() {
+// installFairlead installs the hub's chart and starts the manager. upgrades are Helm commands to run in between.
+func (l *lab) installFairlead(upgrades ...string) {
 	l.sh(`helm install fairlead charts/fairlead -n fairlead --create-namespace --set image=fairlead:latest --set "addresses={` + serviceRange + `}" \
 		--set proxy.enabled=false --set agent.enabled=false`)
 	l.follow("guides/management-cluster.md", "Option 1: Use an existing hub")
 	enableJoins, _ := l.joinCommands()
 	l.sh(enableJoins)
+	for _, upgrade := range upgrades {
+		l.sh(upgrade)
+	}
 
 	l.startManager()
 	l.logf("Fairlead is installed")

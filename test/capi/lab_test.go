@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +59,8 @@ type lab struct {
 	dir        string
 	relay      *fleet.Relay
 	proxyHosts []testcluster.Host
+	// template is the original my-cluster.yaml.
+	template string
 	// placeholders replaces the example values of the guides.
 	placeholders *strings.Replacer
 }
@@ -127,13 +130,14 @@ func (l *lab) bootHosts(name string, count int) *testcluster.Cluster {
 }
 
 // startMachineProvider boots the hosts, writes my-cluster.yaml for them and runs the provider.
-func (l *lab) startMachineProvider() {
+func (l *lab) startMachineProvider(hostCount int) []testcluster.Host {
 	l.t.Helper()
 	l.installCRDs(filepath.Join("testdata", "kubeadm", "crd"))
-	hosts := l.bootHosts("host", labHosts)
+	hosts := l.bootHosts("host", hostCount)
 
 	variables := strings.NewReplacer("$VERSION", l.read("bin/cluster/version"), "$POD_CIDR", hosts.PodCIDR.String())
-	l.write("my-cluster.yaml", variables.Replace(l.read("test/capi/testdata/kubeadm/my-cluster.yaml")))
+	l.template = variables.Replace(l.read("test/capi/testdata/kubeadm/my-cluster.yaml"))
+	l.write("my-cluster.yaml", l.template)
 
 	failed, fail := context.WithCancelCause(context.Background())
 	l.failed = failed
@@ -147,6 +151,18 @@ func (l *lab) startMachineProvider() {
 	}
 	l.running = provider.running
 	kubetest.Run(l.t, "the infrastructure provider", provider.run)
+	return hosts.Nodes
+}
+
+// clusterManifest returns the original my-cluster.yaml, with pairs of old and new texts replaced.
+func (l *lab) clusterManifest(replacements ...string) string {
+	l.t.Helper()
+	for pair := range slices.Chunk(replacements, 2) {
+		if !strings.Contains(l.template, pair[0]) {
+			l.t.Fatalf("my-cluster.yaml does not contain %q", pair[0])
+		}
+	}
+	return strings.NewReplacer(replacements...).Replace(l.template)
 }
 
 // startManager runs the manager as a local process, with the arguments of its Deployment.
@@ -231,12 +247,15 @@ func (l *lab) write(name, text string) string {
 
 // try runs a script in the repository's directory, and returns its output. The contexts are "hub",
 // which is the current one, and later "my-cluster".
-func (l *lab) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), machineTimeout)
+func (l *lab) try(script string) (string, error) { return l.tryWithin(machineTimeout, script) }
+
+func (l *lab) tryWithin(timeout time.Duration, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
 	cmd.Dir = root(l.t)
+	cmd.WaitDelay = time.Second // A command of the script may outlive the timeout.
 	cmd.Env = append(os.Environ(),
 		"HOME="+l.dir,
 		"KUBECONFIG="+l.Kubeconfig()+":"+filepath.Join(l.dir, "my-cluster.kubeconfig"),
@@ -276,7 +295,14 @@ func (l *lab) block(page, heading, language string) string {
 // follow runs the first commands below a heading.
 func (l *lab) follow(page, heading string) {
 	l.t.Helper()
-	l.logf("%s:\n%s", heading, l.sh(l.block(page, heading, "sh")))
+	l.followWithin(machineTimeout, page, heading)
+}
+
+func (l *lab) followWithin(timeout time.Duration, page, heading string) {
+	l.t.Helper()
+	out, err := l.tryWithin(timeout, l.block(page, heading, "sh"))
+	kubetest.Must(l.t, err)
+	l.logf("%s:\n%s", heading, out)
 }
 
 // await waits until check succeeds. It gives up as soon as a Machine cannot boot.

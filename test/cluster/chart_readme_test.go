@@ -28,7 +28,11 @@ func TestReadmeInstall(t *testing.T) {
 	g.text = build.ReplaceAllLiteralString(string(readme), "IMAGE=fairlead:latest")
 	g.sectionTimeout = 6 * time.Minute
 
-	if answers := strings.Count(g.run("Install"), `"pod":"hello-`); answers != 3 {
+	out := g.run("Install")
+	if err := contains("the output", out, "kubeadm init --control-plane-endpoint 10.77.0.2"); err != nil {
+		t.Error(err)
+	}
+	if answers := strings.Count(out, `"pod":"hello-`); answers != 3 {
 		t.Errorf("the Pod answered %d requests, want one each through the Service, the Gateway and the Ingress", answers)
 	}
 	ingress := "curl -sS -o /dev/null -w '%{http_code}' -H 'Host: hello.example.com' http://" + tenant.waitForAddress("ingress/hello")
@@ -46,6 +50,7 @@ func TestReadmeInstall(t *testing.T) {
 
 	tenant.kubectl("delete -f examples/hello.yaml -f examples/gateway/hello.yaml --timeout=2m")
 	hub.on(client, g.variables+`kubectl fairlead leave prod-eu --tenant-context prod-eu
+		kubectl fairlead endpoint delete prod-us
 		kubectl --context prod-eu delete -f bin/gateway-api
 		helm uninstall fairlead -n fairlead --wait
 		kubectl delete namespace fairlead

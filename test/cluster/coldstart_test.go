@@ -3,6 +3,7 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -36,21 +37,28 @@ func newHostPool(t *testing.T) *hostPool {
 	return &hostPool{env: e, network: network, hubNode: e.Nodes[0]}
 }
 
-// followGuide starts the proxies with one of the guide's sections, and creates the class. A function stands in for ssh.
+// sshFunction returns a shell function that stands in for ssh. It reaches the hosts by name or by address.
+func sshFunction(hosts ...cluster.Host) string {
+	text := "ssh() { local host=$1; shift; case $host in\n"
+	for _, h := range hosts {
+		enter := strings.Join(h.Command(context.Background()).Args, " ")
+		text += fmt.Sprintf("root@%s | root@%s) %s env -u KUBECONFIG sh -c \"$*\" ;;\n", h.Name(), h.IP(), enter)
+	}
+	return text + "*) echo \"unknown host $host\" >&2; return 255 ;;\nesac; }\n"
+}
+
+// followGuide starts the proxies with one of the guide's sections, and creates the class.
 func (p *hostPool) followGuide(section string, hosts ...cluster.Host) {
 	text, err := os.ReadFile("docs/guides/control-plane-proxies.md")
 	kubetest.Must(p.t, err)
 
 	var names []string
-	ssh := "ssh() { local host=$1; shift; case $host in\n"
 	for _, h := range hosts {
 		names = append(names, h.Name())
-		ssh += fmt.Sprintf("root@%s) %s \"$@\" ;;\n", h.Name(), strings.Join(h.Command(p.t.Context()).Args, " "))
 	}
-	ssh += "esac; }\n"
 	variables := fmt.Sprintf("export KUBECONFIG=%s HOSTS=%q ADDRESSES=%s IMAGE=fairlead:latest\n", p.Kubeconfig, strings.Join(names, " "), addressRange)
 
-	g := guide{env: p.env, text: string(text), variables: variables + ssh}
+	g := guide{env: p.env, text: string(text), variables: variables + sshFunction(hosts...)}
 	g.run(section)
 	g.run("Create the class")
 }

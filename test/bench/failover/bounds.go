@@ -61,3 +61,10 @@ var (
 	// The seconds from the start of two proxies without the hub until an address answers.
 	coldStartBounds = report.AtMost(30, 15) // 11.2
 )
+
+var (
+	// The longest run of "fairlead endpoint create", in seconds.
+	endpointCreateBounds = report.AtMost(10, 10)
+	// The longest time in seconds from the removal of an address from its old holder until a proxy answers for it.
+	takeoverBounds = report.AtMost(5, 5)
+)

@@ -39,7 +39,7 @@ const (
 	defaultRounds = 5
 
 	allParts = "gaps,metallb,faults,router,pauses,planned,bgp,direct,hub,lossy-hub,agent,tunnel,envoy,warning,blackhole,flood,quiet,cpu," +
-		"api-servers,cold-start"
+		"api-servers,cold-start,takeover"
 )
 
 type bench struct {
@@ -128,6 +128,7 @@ func (b *bench) run(parts []string) (err error) {
 
 			"api-servers": {b.apiServers, three},
 			"cold-start":  {b.coldStart, three},
+			"takeover":    {b.takeover, three},
 		}[name]
 		if !ok {
 			return fmt.Errorf("unknown part %q", name)

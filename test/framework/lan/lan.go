@@ -184,6 +184,13 @@ func (l *Lab) plug(host *netns.Namespace, segment string, n int) (port string) {
 	return port
 }
 
+// AddHost adds an idle host to the proxies' subnet. Its addresses end in hostNumber, on the interface lan0.
+func (l *Lab) AddHost(name string, hostNumber int) *netns.Namespace {
+	host := l.network.Namespace(name)
+	l.plug(host, "lan0", hostNumber)
+	return host
+}
+
 // lanAddress returns the address of a host on the proxies' subnet.
 func lanAddress(hostNumber int, ipv6 bool) netip.Addr {
 	if ipv6 {
