@@ -1,7 +1,7 @@
 # One address for the API servers of a cluster without Cluster API. Apply it to the hub, after hub.yaml.
 # This command creates the same objects, or prints them if you add --dry-run -o yaml:
 #
-#   kubectl fairlead endpoint create prod-us 10.20.3.11 10.20.3.12 10.20.3.13 --address 198.51.100.10
+#   kubectl fairlead endpoint create prod-us 10.20.3.11 10.20.3.12 10.20.3.13 --virtual-ip 198.51.100.10
 #
 # Then pass 198.51.100.10:6443 to kubeadm init, as --control-plane-endpoint.
 # The pool is needed only if no other pool contains the address.

@@ -47,16 +47,16 @@ func newEndpointCreateCommand() *cobra.Command {
 		Long: `Create an endpoint for the API servers at the given IP addresses, and wait until the proxies serve
 its address. The servers need not run yet. Each gets traffic while it passes the check /readyz.
 
-With --address, the endpoint takes over a virtual IP as soon as its present holder stops answering.
+With --virtual-ip, the endpoint takes over a virtual IP as soon as its present holder stops answering.
 If no AddressPool has that address, the command creates one for it.` + endpointExitCodes,
 		Example: `  # Create an endpoint for three API servers
   fairlead endpoint create prod-us 192.0.2.11 192.0.2.12 192.0.2.13
 
   # Take over the virtual IP of kube-vip or keepalived
-  fairlead endpoint create prod-us 192.0.2.11 192.0.2.12 192.0.2.13 --address 192.0.2.10
+  fairlead endpoint create prod-us 192.0.2.11 192.0.2.12 192.0.2.13 --virtual-ip 192.0.2.10
 
   # Print the objects for a Git repository
-  fairlead endpoint create prod-us 192.0.2.11 --address 192.0.2.10 --dry-run -o yaml`,
+  fairlead endpoint create prod-us 192.0.2.11 --virtual-ip 192.0.2.10 --dry-run -o yaml`,
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,7 +69,7 @@ If no AddressPool has that address, the command creates one for it.` + endpointE
 	o.add(c, "json", "yaml")
 
 	f := c.Flags()
-	f.StringVar(&o.address, "address", "", "IP address of the endpoint (default: a free address of the class's pools)")
+	f.StringVar(&o.address, "virtual-ip", "", "IP address of the endpoint (default: a free address of the class's pools)")
 	f.StringVar(&o.request.Class, "class", "", "name of the LoadBalancerClass (default: the hub's default class)")
 	f.Uint16Var(&o.request.Port, "port", rules.DefaultPort, "port that clients connect to")
 	f.Uint16Var(&o.request.ServerPort, "server-port", rules.DefaultPort, "port on which the API servers listen")
@@ -96,7 +96,7 @@ func (o *endpointCreateFlags) parse(args []string) (err error) {
 
 	o.request.Address, err = endpoint.ParseAddress(o.address)
 	if err != nil {
-		return fmt.Errorf("--address: %w", err)
+		return fmt.Errorf("--virtual-ip: %w", err)
 	}
 	return nil
 }

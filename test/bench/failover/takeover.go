@@ -23,7 +23,7 @@ func (b *bench) takeover() {
 
 		address := fmt.Sprint("10.1.15.", 100+round)
 		value(lan.Shell(holder, "ip address add "+address+"/32 dev lan0"))
-		b.createEndpoint(fmt.Sprint("moved-", round), "--address="+address)
+		b.createEndpoint(fmt.Sprint("moved-", round), "--virtual-ip="+address)
 		time.Sleep(3*time.Second + rand.N(time.Second)) // Vary the position within the interval of the probes.
 
 		value(lan.Shell(holder, "ip address flush to "+address))

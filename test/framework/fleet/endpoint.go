@@ -76,7 +76,7 @@ func (e *APIEndpoint) Create(ctx context.Context) error {
 
 // Restore applies the endpoint's objects to a replaced hub, as a GitOps controller would.
 func (e *APIEndpoint) Restore(ctx context.Context) error {
-	out, err := e.runCreate(ctx, "--address="+e.Address.Addr().String(), "--dry-run", "--output=json")
+	out, err := e.runCreate(ctx, "--virtual-ip="+e.Address.Addr().String(), "--dry-run", "--output=json")
 	if err != nil {
 		return err
 	}
