@@ -188,6 +188,29 @@ spec:
                       BGP sessions, such as 1/2.
                     maxLength: 16
                     type: string
+                  extraAddresses:
+                    description: |-
+                      extraAddresses lists the further addresses on the interfaces in links, such as the virtual IP of keepalived.
+                      The host's kernel answers for them, which peers must not mistake for this proxy's announcement.
+                    items:
+                      description: HostLink connects a proxy's host to a subnet.
+                      properties:
+                        address:
+                          description: address is the host's address and prefix length,
+                            such as 192.0.2.11/24.
+                          maxLength: 49
+                          type: string
+                        mac:
+                          description: mac is the hardware address of the interface.
+                          maxLength: 17
+                          type: string
+                      required:
+                      - address
+                      - mac
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                   foreignAddresses:
                     description: |-
                       foreignAddresses lists the allocated addresses for which another host has answered ever since this

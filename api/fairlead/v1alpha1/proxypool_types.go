@@ -272,6 +272,12 @@ type ProxyAnnouncement struct {
 	// +kubebuilder:validation:MaxItems=256
 	// +listType=atomic
 	Links []HostLink `json:"links,omitempty"`
+	// extraAddresses lists the further addresses on the interfaces in links, such as the virtual IP of keepalived.
+	// The host's kernel answers for them, which peers must not mistake for this proxy's announcement.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	ExtraAddresses []HostLink `json:"extraAddresses,omitempty"`
 	// gateways lists the host's default gateway in each IP family. Pools with spec.ranges do not allocate
 	// these addresses.
 	// +optional

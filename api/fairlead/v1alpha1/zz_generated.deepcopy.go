@@ -2170,6 +2170,11 @@ func (in *ProxyAnnouncement) DeepCopyInto(out *ProxyAnnouncement) {
 		*out = make([]HostLink, len(*in))
 		copy(*out, *in)
 	}
+	if in.ExtraAddresses != nil {
+		in, out := &in.ExtraAddresses, &out.ExtraAddresses
+		*out = make([]HostLink, len(*in))
+		copy(*out, *in)
+	}
 	if in.Gateways != nil {
 		in, out := &in.Gateways, &out.Gateways
 		*out = make([]string, len(*in))

@@ -84,6 +84,8 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "The hub administrator must set the sysctl net.ipv4.ip_forward or net.ipv6.conf.all.forwarding to 1 on the proxy host."
 	case reason == clusterv1.ReasonNotAnnounced:
 		return "The hub administrator finds the fix with `kubectl fairlead explain proxy`."
+	case reason == clusterv1.ReasonDuplicateAddress && l.Spec.Role == clusterv1.RoleControlPlane:
+		return "To take the address over, stop kube-vip or keepalived on all hosts, or replace their Machines."
 	case reason == clusterv1.ReasonDuplicateAddress:
 		return "Stop the previous load balancer, or ask the hub administrator to remove the address from the other host."
 	case reason == clusterv1.ReasonConnectionLimitReached:

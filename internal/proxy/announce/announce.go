@@ -65,7 +65,8 @@ type Peer struct {
 	PublicKey []byte
 	Fenced    bool
 	Subnets   []v1alpha1.AnnouncementSubnet
-	Links     []v1alpha1.HostLink
+	// Links and ExtraAddresses are the fields of the peer's v1alpha1.ProxyAnnouncement.
+	Links, ExtraAddresses []v1alpha1.HostLink
 	// Advertises is true if the peer has an established BGP session.
 	Advertises bool
 }

@@ -111,11 +111,11 @@ func newCoordinator(o Options, h host) *Coordinator {
 		host:       h,
 		log:        o.Logger,
 		routes:     newRouteTable(o.Logger, o.Metrics, status.invalidate),
-		duplicates: newDuplicateDetector(o.Logger, status.invalidate),
 		heartbeats: heartbeatSocket{open: h.OpenSocket},
 		bgp:        bgpSessions{startSpeaker: h.StartSpeaker},
 		status:     status,
 	}
+	c.duplicates = newDuplicateDetector(o.Logger, &c.links, status.invalidate)
 	c.pathTests = newPathTests(&c.mu, h, o.Logger)
 	if o.Flows != nil {
 		c.flows.exchange = flowsync.New(flowsync.Options{Name: o.Name, Flows: o.Flows, Logger: o.Logger, Metrics: o.Metrics.flows})
@@ -158,7 +158,8 @@ func (c *Coordinator) Prepare(changes []lb.FrontendChange) {
 	links := &c.links
 	if !c.active { // Run reads the links only after the first call to Apply.
 		links = &hostLinks{}
-		links.all, _ = c.host.Links()
+		listed, _ := c.host.Links()
+		links.set(listed)
 		var interfaces []string
 		if c.config != nil {
 			interfaces = c.config.Pool.Interfaces

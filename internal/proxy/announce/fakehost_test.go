@@ -212,7 +212,7 @@ func (r *fakeResponder) Probe(a netip.Addr) bool {
 	for _, neighbor := range n.neighbors(subnet) {
 		l := neighbor.linkOn(subnet)
 		other := neighbor.process.responderOn(subnet)
-		kernelAnswers := l.address.Addr() == a
+		kernelAnswers := slices.ContainsFunc(neighbor.links, func(own link) bool { return own.index == l.index && own.address.Addr() == a })
 		proxyAnswers := other != nil && other.owned[a]
 		if kernelAnswers || proxyAnswers {
 			r.hear(answer, l.mac)

@@ -2,6 +2,7 @@ package announce
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -252,4 +253,46 @@ func TestRemovedAddressIsLeftToHostThatTakesItBack(t *testing.T) {
 		l.run(2 * time.Second)
 		l.expectAnswering("", address4)
 	})
+}
+
+// Users turn the hosts of keepalived and HAProxy into proxies.
+func TestTakeoverWaitsForHolderOnProxyHost(t *testing.T) {
+	for _, name := range []string{"a", "b"} {
+		t.Run("on "+name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, l *lan) {
+				proxies := map[string]*node{"a": l.add("a"), "b": l.add("b")}
+				l.start()
+				holder := proxies[name]
+				own := holder.links
+				virtualIP := holder.linkOn(subnet4)
+				virtualIP.address = netip.PrefixFrom(address4, 32)
+				virtualIP.isExtra = true
+				setLinks := func(links ...link) {
+					holder.links = links
+					holder.notifyLinks()
+					l.run(10 * time.Second)
+				}
+
+				setLinks(append(slices.Clone(own), virtualIP)...)
+				endpoint := viaLayer2(address4)
+				endpoint.ControlPlane = true
+				for _, n := range proxies {
+					n.serveNew(endpoint)
+				}
+				l.run(time.Minute)
+				for _, n := range proxies {
+					n.expectForeign(address4)
+				}
+
+				setLinks(own...)
+				owner := proxies[l.answering(address4)]
+				if owner == nil {
+					t.Fatalf("%q answer after the holder has stopped, want one proxy", l.answering(address4))
+				}
+
+				setLinks(append(slices.Clone(own), virtualIP)...)
+				owner.expectUnreachable(endpoint, clusterv1.ReasonDuplicateAddress, virtualIP.mac)
+			})
+		})
+	}
 }

@@ -15,7 +15,7 @@ import (
 // The Coordinator holds its lock while it uses the host, so callbacks must come from another
 // goroutine.
 type host interface {
-	// Links returns the host's subnets.
+	// Links returns the host's subnets, and the extra addresses of its interfaces.
 	Links() ([]link, error)
 	// Interfaces returns a link without an address for each Ethernet interface.
 	Interfaces() ([]link, error)

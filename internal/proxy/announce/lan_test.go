@@ -255,12 +255,14 @@ func (l *lan) configFor(n *node) *Config {
 		key, _ := base64.StdEncoding.DecodeString(other.reported.PublicKey)
 		established := slices.ContainsFunc(other.reported.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
 		config.Peers = append(config.Peers, Peer{
-			Name:       other.name,
-			PublicKey:  key,
-			Fenced:     other.fenced,
-			Subnets:    other.reported.Subnets,
-			Links:      other.reported.Links,
-			Advertises: established && !other.draining,
+			Name:      other.name,
+			PublicKey: key,
+			Fenced:    other.fenced,
+			Subnets:   other.reported.Subnets,
+			Links:     other.reported.Links,
+
+			ExtraAddresses: other.reported.ExtraAddresses,
+			Advertises:     established && !other.draining,
 		})
 	}
 	return config

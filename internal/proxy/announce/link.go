@@ -42,6 +42,8 @@ type link struct {
 	name, mac string
 	// up is true if the interface has a carrier.
 	up bool
+	// isExtra is true for an address that does not form a subnet for the proxy, such as a /32 or a secondary one.
+	isExtra bool
 }
 
 func (l link) prefix() netip.Prefix { return l.address.Masked() }
@@ -102,6 +104,8 @@ type hostLinks struct {
 
 	// all are the subnets of the host, and layer2 are those on the ProxyPool's interfaces.
 	all, layer2 []link
+	// extra holds the extra addresses of the interfaces in all.
+	extra []link
 	// interfaces is spec.interfaces of the ProxyPool.
 	interfaces []string
 	// err is the last error from listing the links.
@@ -122,9 +126,28 @@ func (h *hostLinks) refresh(list func() ([]link, error)) (listed, differs bool) 
 		return false, false
 	}
 
-	differs = !slices.Equal(links, h.all)
-	h.all = links
-	return true, differs
+	return true, h.set(links)
+}
+
+// set stores a result of host.Links, and reports whether it differs from the previous one.
+func (h *hostLinks) set(links []link) (differs bool) {
+	all := slices.DeleteFunc(slices.Clone(links), func(l link) bool { return l.isExtra })
+	var extra []link
+	for _, l := range links {
+		if l.isExtra && slices.ContainsFunc(all, func(subnet link) bool { return subnet.index == l.index }) {
+			extra = append(extra, l)
+		}
+	}
+
+	differs = !slices.Equal(all, h.all) || !slices.Equal(extra, h.extra)
+	h.all, h.extra = all, extra
+	return differs
+}
+
+// has reports whether the interface with the given index has an address.
+func (h *hostLinks) has(a netip.Addr, index int) bool {
+	hasAddress := func(l link) bool { return l.index == index && l.address.Addr() == a }
+	return slices.ContainsFunc(h.extra, hasAddress) || slices.ContainsFunc(h.all, hasAddress)
 }
 
 // restrictTo limits layer 2 announcements to the named interfaces. Without names, all are allowed.
@@ -192,16 +215,18 @@ func (h *hostLinks) describeLayer2() string {
 	return fmt.Sprintf("this host (%s)", list)
 }
 
-// describe returns the host's own addresses for the Proxy status, so that the manager does not allocate them
-// to load balancers, and peers recognize the host's MAC addresses. It lists only the first of each interface
-// in each subnet, because an administrator may have added further ones for load balancers.
-func (h *hostLinks) describe() []v1alpha1.HostLink {
-	var links []v1alpha1.HostLink
-	for i, l := range h.all {
+// describe returns the host's addresses for the Proxy status, so that peers recognize the host's MAC addresses.
+// The manager does not allocate the own addresses to load balancers. Those are only the first of each interface in
+// each subnet, because an administrator may have added the extra ones for load balancers.
+func (h *hostLinks) describe() (own, extra []v1alpha1.HostLink) {
+	for i, l := range slices.Concat(h.all, h.extra) {
+		described := v1alpha1.HostLink{Address: l.address.String(), MAC: l.mac}
 		sameSubnet := func(earlier link) bool { return earlier.index == l.index && earlier.prefix() == l.prefix() }
-		if len(links) < v1alpha1.MaxHostLinks && !slices.ContainsFunc(h.all[:i], sameSubnet) {
-			links = append(links, v1alpha1.HostLink{Address: l.address.String(), MAC: l.mac})
+		if l.isExtra || slices.ContainsFunc(h.all[:i], sameSubnet) {
+			extra = append(extra, described)
+		} else {
+			own = append(own, described)
 		}
 	}
-	return links
+	return own[:min(len(own), v1alpha1.MaxHostLinks)], extra[:min(len(extra), v1alpha1.MaxHostLinks)]
 }

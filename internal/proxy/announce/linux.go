@@ -41,18 +41,24 @@ func (linuxHost) Links() ([]link, error) {
 	}
 
 	var links []link
+	devices := map[int]rtnetlink.Link{} // In IPVS mode, one interface has the address of every Service.
 	for _, a := range addresses {
-		address, ok := stableAddress(a)
-		if !ok {
+		if a.LinkIndex == loopbackIndex || !a.IP.IsGlobalUnicast() {
 			continue
 		}
-		device, err := rtnetlink.LinkByIndex(a.LinkIndex)
-		if err != nil {
-			return nil, fmt.Errorf("reading the interface of %s: %w", address, err)
+		address, isStable := stableAddress(a)
+		device, isKnown := devices[a.LinkIndex]
+		if !isKnown {
+			device, err = rtnetlink.LinkByIndex(a.LinkIndex)
+			if err != nil {
+				return nil, fmt.Errorf("reading the interface of %s: %w", address, err)
+			}
+			devices[a.LinkIndex] = device
 		}
 
 		if l, ok := ethernetLink(device); ok {
 			l.address = address
+			l.isExtra = !isStable
 			links = append(links, l)
 		}
 	}

@@ -75,7 +75,8 @@ func (p *probe) recordForeignHost(mac string) {
 // duplicateDetector owns the search for foreign hosts that answer for layer 2 addresses. It is the
 // only writer of route.probe. Coordinator.mu guards it.
 type duplicateDetector struct {
-	log *slog.Logger
+	log   *slog.Logger
+	links *hostLinks
 	// onChange is called when a duplicate appears or disappears.
 	onChange func()
 
@@ -89,9 +90,10 @@ type duplicateDetector struct {
 	lastRecheck time.Time
 }
 
-func newDuplicateDetector(log *slog.Logger, onChange func()) *duplicateDetector {
+func newDuplicateDetector(log *slog.Logger, links *hostLinks, onChange func()) *duplicateDetector {
 	return &duplicateDetector{
 		log:      log,
+		links:    links,
 		onChange: onChange,
 		probing:  map[*route]bool{},
 		unserved: sets.New[netip.Addr](),
@@ -143,6 +145,10 @@ func (d *duplicateDetector) restart(r *route) {
 // If that host is not a proxy, the address is marked as a duplicate. If it is a peer that has already checked
 // for duplicates, this proxy need not: recordClaim returns true, and the caller must call markUnique.
 func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isUnique bool) {
+	if r.controlPlane > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.hasExtraAddress(r.Address, mac) }) {
+		d.markDuplicate(r, mac) // The previous holder shares its host with a peer.
+		return false
+	}
 	if r.subnet.isPeerAnnouncement(r.Address, mac) {
 		// The peer has probed the address already, unless its kernel answers for one that was just added.
 		peerHasProbed := !r.kernelWouldAnswer() || !d.unserved.Has(r.Address)
@@ -154,6 +160,24 @@ func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isU
 		d.markDuplicate(r, mac)
 	}
 	return false
+}
+
+// hasExtraAddress reports whether another program has added an address to the peer's interface with that MAC.
+func (p Peer) hasExtraAddress(a netip.Addr, mac string) bool {
+	return slices.ContainsFunc(p.ExtraAddresses, func(l v1alpha1.HostLink) bool {
+		extra, err := netip.ParsePrefix(l.Address)
+		return err == nil && extra.Addr() == a && l.MAC == mac
+	})
+}
+
+// isOnThisHost reports whether the address is a duplicate of one on the interface that would announce it. Probes
+// cannot find that, because a host does not answer its own. Extra addresses count only for a control plane, whose
+// previous holder may share the host. For Services, some clouds need them there.
+func (d *duplicateDetector) isOnThisHost(r *route) bool {
+	if r.Address == r.subnet.address.Addr() {
+		return d.unserved.Has(r.Address)
+	}
+	return r.controlPlane > 0 && d.links.has(r.Address, r.subnet.index)
 }
 
 // answersAsProxy reports whether mac belongs to any interface of the peer, and a to none. This recognizes a
@@ -204,8 +228,8 @@ func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route))
 		if mayLast && !maintenanceDue {
 			continue
 		}
-		if r.Address == r.subnet.address.Addr() && d.unserved.Has(r.Address) {
-			d.markDuplicate(r, r.subnet.mac) // A host does not answer its own probes.
+		if d.isOnThisHost(r) {
+			d.markDuplicate(r, r.subnet.mac)
 			continue
 		}
 		if r.controlPlane > 0 && d.unserved.Has(r.Address) && r.subnet.group.MayBeCutOff() {
@@ -239,10 +263,16 @@ func (d *duplicateDetector) probeAnnounced(routes map[Route]*route) {
 		if budget == 0 {
 			return
 		}
-		if r.Mode == lb.AnnounceLayer2 && r.protocol != nil && !r.probe.foundDuplicate() {
-			r.subnet.responder.Probe(r.Address)
-			budget--
+		if r.Mode != lb.AnnounceLayer2 || r.protocol == nil || r.probe.foundDuplicate() {
+			continue
 		}
+
+		if d.isOnThisHost(r) {
+			d.markDuplicate(r, r.subnet.mac)
+		} else {
+			r.subnet.responder.Probe(r.Address)
+		}
+		budget--
 	}
 }
 

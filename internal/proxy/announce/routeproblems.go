@@ -94,9 +94,12 @@ func (d routeDiagnosis) layer2Problems(r *route) routeProblems {
 			"waits to take over %s, because %s can still claim it", r.Address, r.previousHolder)}
 	}
 	if r.probe.foundDuplicate() {
+		duplicate := problemf(clusterv1.ReasonDuplicateAddress, "sees another host, with MAC address %s, answering for %s", r.probe.foreignMAC, r.Address)
+		if r.controlPlane > 0 && r.probe.state == taken {
+			return routeProblems{forTenant: duplicate} // This is how a takeover begins, so the proxy has no fault.
+		}
 		return routeProblems{
-			forTenant: problemf(clusterv1.ReasonDuplicateAddress,
-				"sees another host, with MAC address %s, answering for %s", r.probe.foreignMAC, r.Address),
+			forTenant: duplicate,
 			forAdministrator: problemf(clusterv1.ReasonDuplicateAddress,
 				"the host with MAC address %s on %s answers for %s; remove the address from that host, or from the AddressPool",
 				r.probe.foreignMAC, r.subnet.name, r.Address),

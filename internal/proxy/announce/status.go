@@ -99,7 +99,6 @@ func (c *Coordinator) computeStatus() *Status {
 			Addresses:   announced,
 			PublicKey:   base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes()),
 			Subnets:     c.subnets.describe(&c.links),
-			Links:       c.links.describe(),
 			BGPSessions: sessions.list,
 			BGPSummary:  sessions.summary,
 		},
@@ -111,6 +110,7 @@ func (c *Coordinator) computeStatus() *Status {
 		AwaitsConfirmation: c.awaitsConfirmation,
 	}
 	c.faults.describeYields(status, c.routes)
+	status.Links, status.ExtraAddresses = c.links.describe()
 	c.duplicates.describeForeign(status)
 	status.UniqueAddresses = uniqueControlPlaneAddresses(c.routes.all)
 	if status.Drained {

@@ -469,6 +469,7 @@ func peerOf(p *v1alpha1.Proxy) announce.Peer {
 	established := slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
 	peer.Advertises = established && !p.Spec.Draining
 	peer.Links = status.Links
+	peer.ExtraAddresses = status.ExtraAddresses
 	for _, s := range status.Subnets {
 		if len(s.Announcers) > 0 {
 			s.Announcers = []string{p.Name} // Only whether the peer is working matters, not its view.
