@@ -37,7 +37,7 @@ const (
 // plane's address. Since it cannot correct the LoadBalancer later, it waits until the InfraCluster and the
 // control plane object exist, which determine the address, ports and source ranges.
 func (r *Reconciler) ensureLoadBalancer(
-	ctx context.Context, c *unstructured.Unstructured, control contract.Reference, lbs *loadBalancerSet, facts *rules.Input,
+	ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, lbs *loadBalancerSet, facts *rules.Input,
 ) error {
 	class := targetstate.RequestedClass(c.GetAnnotations(), control.Annotations())
 	if class == "" {
@@ -61,6 +61,11 @@ func (r *Reconciler) ensureLoadBalancer(
 	}
 	if facts.Missing != "" {
 		r.recordEvent(c, "Normal", EventWaiting, fmt.Sprintf("LoadBalancer %s will be created when %s exists.", named, facts.Missing))
+		return nil
+	}
+	if unread := unreadRestriction(c, infra, control); unread != "" {
+		r.recordEvent(c, "Warning", EventNotCreated, diagnostic.Sentence(fmt.Sprintf(
+			"%s lacks permission to read %s, which can restrict the clients of the API servers: %s", r.Component.Name, unread, r.Component.RBACFix)))
 		return nil
 	}
 

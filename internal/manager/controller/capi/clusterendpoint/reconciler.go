@@ -146,7 +146,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		facts.Endpoints = append(facts.Endpoints, resolved.endpointInput(&all[i]))
 	}
 	if facts.PauseReason == "" {
-		if err := r.ensureLoadBalancer(ctx, c, control, lbs, &facts); err != nil {
+		if err := r.ensureLoadBalancer(ctx, c, infra, control, lbs, &facts); err != nil {
 			return reconcile.Result{}, err
 		}
 		if err := r.defaultPorts(ctx, c, control, lbs, &facts); err != nil {

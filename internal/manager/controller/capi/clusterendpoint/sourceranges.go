@@ -59,6 +59,20 @@ func requestedClients(c *unstructured.Unstructured, control contract.Reference, 
 	return request, err
 }
 
+// unreadRestriction names an object that exists and could hold source ranges for Cluster c, but that the controller
+// is forbidden to read. It returns "" if there is none.
+func unreadRestriction(c *unstructured.Unstructured, infra, control contract.Reference) string {
+	isUnread := func(r contract.Reference) bool { return r.Name != "" && r.Object == nil && !r.Missing }
+	_, clusterDecides := c.GetAnnotations()[clusterv1.SourceRangesAnnotation]
+	switch {
+	case isUnread(control) && !clusterDecides:
+		return control.String()
+	case isUnread(infra) && len(rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind).AllowLists) > 0:
+		return infra.String()
+	}
+	return ""
+}
+
 // desiredSourceRanges returns spec.sourceRanges for the LoadBalancer of a Cluster: the administrator's ranges,
 // and those that the Cluster requests. It returns an error if the request is invalid, or if the administrator
 // has set no ranges. Fairlead cannot derive those, because Machines connect before they report their addresses.

@@ -1,6 +1,8 @@
 package clusterendpoint
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -8,8 +10,12 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/kube/capi/contract"
 	rules "fairlead.dev/fairlead/internal/model/capi/endpoint"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
 func withSourceRanges(list string) func(*unstructured.Unstructured) {
@@ -99,5 +105,33 @@ func TestSourceRangesApplyOnlyAtCreation(t *testing.T) {
 		if got != step.want || !slices.Equal(events, []string{step.event}) {
 			t.Errorf("with %q, got %q and the events %q, want %q and %s", step.annotation, got, events, step.want, step.event)
 		}
+	}
+}
+
+func TestUnreadableControlPlaneGetsNoLoadBalancer(t *testing.T) {
+	withClass := func(c *unstructured.Unstructured) {
+		c.SetAnnotations(map[string]string{clusterv1.ClassAnnotation: "edge"})
+	}
+	cluster := clusterWith("", 0, withClass, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane"))
+	forbid := func(ctx context.Context, c client.WithWatch, k client.ObjectKey, o client.Object, options ...client.GetOption) error {
+		if o.GetObjectKind().GroupVersionKind().Group == controlPlane {
+			return apierrors.NewForbidden(schema.GroupResource{Resource: "kubeadmcontrolplanes"}, k.Name, errors.New("no"))
+		}
+		return c.Get(ctx, k, o, options...)
+	}
+	control := providerObject(controlPlane, "v1beta2", "KubeadmControlPlane", "", withSourceRanges("192.0.2.0/24"))
+	r, hub := newTestReconciler(t, interceptor.Funcs{Get: forbid}, cluster, control)
+	var events eventLog
+	r.Events = &events
+	if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
+		t.Fatal(err)
+	}
+
+	list := &clusterv1.LoadBalancerList{}
+	if err := hub.List(t.Context(), list); err != nil {
+		t.Fatal(err)
+	}
+	if len(list.Items) > 0 || !slices.Contains(events, EventNotCreated) {
+		t.Errorf("got %d LoadBalancers and the events %q, want none and a warning", len(list.Items), events)
 	}
 }
