@@ -270,12 +270,12 @@ long:
   tests: NodeLifecycle
   covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
 - name: api-servers
-  about: Connected clients of API servers that vanish, lose etcd or shut down
-  estimatedMinutes: 4
+  about: Connected clients of API servers that vanish, lose etcd or shut down, and risky uses of the endpoint commands
+  estimatedMinutes: 6
   needs: [build, kube, nft, conntrack, ip]
   packages: [test/announce]
-  tests: ClientsLeaveFailedAPIServer
-  covers: [internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/nftables]
+  tests: ClientsLeaveFailedAPIServer|EndpointCommandsKeepClusterReachable
+  covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/nftables]
 - name: endpoint
   about: A kubeadm cluster behind "endpoint create", and a takeover from keepalived and, if it is on PATH, kube-vip
   estimatedMinutes: 15

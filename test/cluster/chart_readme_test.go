@@ -50,7 +50,7 @@ func TestReadmeInstall(t *testing.T) {
 
 	tenant.kubectl("delete -f examples/hello.yaml -f examples/gateway/hello.yaml --timeout=2m")
 	hub.on(client, g.variables+`kubectl fairlead leave prod-eu --tenant-context prod-eu
-		kubectl fairlead endpoint delete prod-us
+		kubectl fairlead endpoint delete staging
 		kubectl --context prod-eu delete -f bin/gateway-api
 		helm uninstall fairlead -n fairlead --wait
 		kubectl delete namespace fairlead

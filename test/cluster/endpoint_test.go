@@ -203,7 +203,9 @@ func TestEndpointWithoutClusterAPI(t *testing.T) {
 	l.on(broken, "sed -i '/- kube-apiserver/a\\    - --anonymous-auth=false' /etc/kubernetes/manifests/kube-apiserver.yaml")
 	l.waitForOutput(hubStatus, "cannot tell whether the API server "+broken.IP().String()+" is ready (status 401)")
 
-	l.run("Clean up")
+	const deleteEndpoint = "kubectl fairlead endpoint delete prod-us"
+	l.fails(deleteEndpoint, "it has healthy API servers")
+	l.sh(deleteEndpoint + " --force")
 	if left := l.kubectl("get lb,targetgroups -n fairlead-system -o name"); left != "" {
 		t.Errorf("these objects remain: %s", left)
 	}

@@ -70,6 +70,7 @@ func TestTakeOverVirtualIP(t *testing.T) {
 		script, _, _ = strings.Cut(script, "```")
 		l.sh(script)
 	})
+	l.goBack("Go back to kube-vip")
 }
 
 // startKeepalived boots two hosts on which systemd runs keepalived and HAProxy.

@@ -99,7 +99,8 @@ spec:
   - expression: >-
       variables.resource != 'addresspools' || !has(oldObject.status) || !has(oldObject.status.allocated) || oldObject.status.allocated == 0
     message: >-
-      this AddressPool has allocated addresses. List them with kubectl get addresses, delete their Services, Ingresses and Gateways, and try again.
+      this AddressPool has allocated addresses. List them with kubectl get addresses, delete their Services, Ingresses, Gateways or
+      LoadBalancers, and try again when their connections have drained.
       To delete the pool anyway, annotate it with fairlead.dev/allow-deletion=true
     reason: Forbidden
   - expression: >-

@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/internal/cli/endpoint"
@@ -60,7 +61,7 @@ If no AddressPool has that address, the command creates one for it.` + endpointE
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parse(args); err != nil {
+			if err := o.parse(cmd, args); err != nil {
 				return ExitError{2, err}
 			}
 			return o.withHub(cmd, func(ctx context.Context, hub *inspect.Hub) error { return o.create(ctx, cmd, hub) })
@@ -80,7 +81,14 @@ If no AddressPool has that address, the command creates one for it.` + endpointE
 }
 
 // parse completes o.request.
-func (o *endpointCreateFlags) parse(args []string) (err error) {
+func (o *endpointCreateFlags) parse(cmd *cobra.Command, args []string) (err error) {
+	// An unset shell variable must not open the endpoint to all clients, or give it a new address.
+	for _, name := range []string{"virtual-ip", "class", "source-ranges"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
+			return fmt.Errorf("--%s is empty; give it a value, or omit it", name)
+		}
+	}
+
 	o.request.Name = args[0]
 	o.request.Servers, err = endpoint.ParseServers(args[1:])
 	if err != nil {
@@ -174,21 +182,23 @@ Afterward, you can shut the server down.` + endpointExitCodes,
 
 func newEndpointDeleteCommand() *cobra.Command {
 	o := hubFlags{}
+	force := false
 	c := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete an endpoint",
-		Long: `Delete an endpoint and release its address. This makes the cluster's API unreachable, unless another
-load balancer has taken the address over.` + endpointExitCodes,
+		Long: `Delete an endpoint and release its address. If it has healthy API servers, the command refuses
+until another host, such as kube-vip, answers for the address.` + endpointExitCodes,
 		Example: `  fairlead endpoint delete prod-us`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.withHub(cmd, func(ctx context.Context, hub *inspect.Hub) error {
-				result, err := endpoint.Delete(ctx, hub, args[0], waitingMessages(cmd))
+				result, err := endpoint.Delete(ctx, hub, args[0], force, waitingMessages(cmd))
 				return o.printEndpoint(cmd, result, err)
 			})
 		},
 	}
 	o.addForEndpoint(c)
+	c.Flags().BoolVar(&force, "force", false, "delete the endpoint even if that makes a running cluster unreachable")
 	return withUsageExitCode(c)
 }
 
@@ -215,6 +225,13 @@ func (h *hubFlags) withHub(cmd *cobra.Command, run func(context.Context, *inspec
 func (h *hubFlags) printEndpoint(cmd *cobra.Command, result endpoint.Result, err error) error {
 	if err != nil {
 		return ExitError{2, err}
+	}
+
+	if h.kubeconfig != "" {
+		result.HubFlags += " --kubeconfig " + h.kubeconfig
+	}
+	if h.context != "" {
+		result.HubFlags += " --context " + h.context
 	}
 	return exitStatus(result.Succeeded(), h.print(cmd, result, result.WriteText))
 }

@@ -42,9 +42,6 @@ func Prepare(ctx context.Context, hub *inspect.Hub, r Request) (_ Objects, notes
 	if err != nil {
 		return Objects{}, nil, err
 	}
-	if l := existing.LoadBalancer(Namespace, r.Name); l != nil && isEndpoint(l, r.Name) {
-		r.Class = cmp.Or(r.Class, l.Spec.ClassName)
-	}
 	objects, err := Plan(existing, r)
 	if err != nil {
 		return Objects{}, nil, err
@@ -98,7 +95,11 @@ func Create(ctx context.Context, hub *inspect.Hub, objects Objects, progress fun
 		if l, ok := o.(*clusterv1.LoadBalancer); ok && len(l.Spec.Addresses) == 0 {
 			l.Annotations = map[string]string{v1alpha1.AnnotationAwaitsPublication: "true"}
 		}
-		if err := hub.Client.Create(ctx, o, client.FieldOwner(fieldManager)); client.IgnoreAlreadyExists(err) != nil {
+		err := hub.Client.Create(ctx, o.DeepCopyObject().(client.Object), client.FieldOwner(fieldManager))
+		if apierrors.IsAlreadyExists(err) { // Another command was faster, or a retried request had arrived.
+			_, err = checkExisting(ctx, hub.Client, o)
+		}
+		if err != nil {
 			return Result{}, fmt.Errorf("creating %s %s: %w", kind, o.GetName(), err)
 		}
 	}
@@ -142,11 +143,10 @@ func checkExisting(ctx context.Context, hub client.Client, want client.Object) (
 
 // describeDifference returns a phrase that says how two objects of one kind differ and what to do, or "".
 func describeDifference(have, want client.Object) string {
-	const recreate = "; to change that, delete the endpoint first"
 	switch have := have.(type) {
 	case *v1alpha1.AddressPool:
 		if !slices.Equal(have.Spec.Ranges, want.(*v1alpha1.AddressPool).Spec.Ranges) {
-			return "the address " + strings.Join(have.Spec.Ranges, ", ") + recreate
+			return "the address " + strings.Join(have.Spec.Ranges, ", ") + "; to change that, delete the endpoint first"
 		}
 
 	case *v1alpha1.TargetGroup:
@@ -157,12 +157,7 @@ func describeDifference(have, want client.Object) string {
 
 	case *clusterv1.LoadBalancer:
 		spec := want.(*clusterv1.LoadBalancer).Spec
-		switch {
-		case have.Spec.ClassName != spec.ClassName:
-			return "the class " + have.Spec.ClassName + recreate
-		case len(spec.Addresses) > 0 && !slices.Equal(have.Spec.Addresses, spec.Addresses):
-			return "another address" + recreate
-		case !equality.Semantic.DeepEqual(have.Spec.Ports, spec.Ports), !slices.Equal(have.Spec.SourceRanges, spec.SourceRanges):
+		if !equality.Semantic.DeepEqual(have.Spec.Ports, spec.Ports) || !slices.Equal(have.Spec.SourceRanges, spec.SourceRanges) {
 			return fmt.Sprintf("other ports or source ranges; change them with kubectl -n %s edit loadbalancer %s", Namespace, have.Name)
 		}
 	}
@@ -242,8 +237,8 @@ func describe(l *clusterv1.LoadBalancer) Result {
 
 // preventsUse reports whether a reason of the condition Degraded would stop clients even if the API servers ran.
 func preventsUse(reason string) bool {
-	return slices.Contains([]string{
-		clusterv1.ReasonNotAnnounced, clusterv1.ReasonNotServed, clusterv1.ReasonPartiallyServed, clusterv1.ReasonTargetNotAllowed,
+	return translate.IsAddressFailure(reason) || slices.Contains([]string{
+		clusterv1.ReasonNotServed, clusterv1.ReasonPartiallyServed, clusterv1.ReasonTargetNotAllowed,
 	}, reason)
 }
 

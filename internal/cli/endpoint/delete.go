@@ -7,15 +7,27 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Delete deletes the objects of an endpoint, and waits until they are gone. New connections fail at once, and
 // open ones drain. If ctx ends first, the call can be repeated. progress gets a message before a long wait.
-func Delete(ctx context.Context, hub *inspect.Hub, name string, progress func(string)) (Result, error) {
+// Unless force is true, it refuses to delete the only way to a running cluster.
+func Delete(ctx context.Context, hub *inspect.Hub, name string, force bool, progress func(string)) (Result, error) {
+	objects, err := hub.ReadNamespace(ctx, Namespace)
+	if err != nil {
+		return Result{}, err
+	}
+	if !force && isInUse(objects, name) {
+		return Result{Name: name, State: Refused, Message: "it has healthy API servers, and no other host answers for its address. " +
+			"To delete it anyway and make the cluster unreachable, use --force."}, nil
+	}
+
 	steps := []struct {
 		kind   string
 		key    client.ObjectKey
@@ -50,6 +62,20 @@ func Delete(ctx context.Context, hub *inspect.Hub, name string, progress func(st
 	return Result{Name: name, State: Deleted}, nil
 }
 
+// isInUse reports whether an endpoint has a healthy server, and is the only holder of its address.
+func isInUse(hub *inspect.Objects, name string) bool {
+	l := hub.LoadBalancer(Namespace, name)
+	if l == nil || l.DeletionTimestamp != nil || len(l.Status.Addresses) == 0 {
+		return false
+	}
+	if slices.ContainsFunc(l.Status.Conditions, func(c metav1.Condition) bool { return c.Reason == clusterv1.ReasonDuplicateAddress }) {
+		return false
+	}
+
+	plan, err := drain.Plan(hub, drain.Targets{Namespace: Namespace, Group: name})
+	return err == nil && plan.RejectIfUnsafe() // The error means that the TargetGroup is gone.
+}
+
 func deleteAndWait(ctx context.Context, hub client.Client, o client.Object, progress func(string)) error {
 	if pool, ok := o.(*v1alpha1.AddressPool); ok {
 		// The hub refuses to delete a pool that is in use.
@@ -78,7 +104,7 @@ func waitForRelease(ctx context.Context, hub client.Reader, pool string, progres
 		inUse := slices.ContainsFunc(addresses.Items, func(a v1alpha1.Address) bool { return a.Spec.Pool == pool })
 		if inUse && !reported {
 			reported = true
-			progress("waiting for all proxies to release the address")
+			progress("the endpoint is deleted; waiting for its open connections to drain, by default for up to 70s, before deleting its AddressPool")
 		}
 		return !inUse, nil
 	})

@@ -138,7 +138,6 @@ func TestRepeatedCreateReportsOtherSettings(t *testing.T) {
 		"same address":  {withAddress("192.0.2.7"), ""},
 		"another order": {func(r *Request) { slices.Reverse(r.Servers) }, ""},
 		"fewer servers": {func(r *Request) { r.Servers = r.Servers[:1] }, "add-server and remove-server"},
-		"address":       {withAddress("192.0.2.8"), "another address"},
 		"port":          {func(r *Request) { r.Port = 443 }, "other ports"},
 		"source ranges": {func(r *Request) { r.SourceRanges = []string{"10.0.0.0/8"} }, "source ranges"},
 	} {
@@ -171,6 +170,7 @@ func TestEndpointIsReadyOnlyWhenProxiesServeIt(t *testing.T) {
 		"no status":                        {want: Pending},
 		"the proxies have not answered":    {conditions: notReady(clusterv1.ReasonWaitingForProxies), want: Pending},
 		"no API server runs yet":           {conditions: degraded(clusterv1.ReasonNoHealthyTargets), want: Ready},
+		"the old holder has returned":      {conditions: degraded(clusterv1.ReasonDuplicateAddress), want: Failed},
 		"no proxy announces the address":   {conditions: degraded(clusterv1.ReasonNotAnnounced), want: Failed},
 		"the pool is exhausted":            {conditions: notReady(clusterv1.ReasonPoolExhausted), want: Failed},
 		"a host has the requested address": {conditions: notReady(clusterv1.ReasonDuplicateAddress), want: AwaitingTakeover},
@@ -195,5 +195,55 @@ func TestNoteAsksForSeparatePoolOnlyIfProxiesRunInHub(t *testing.T) {
 	proxy.Annotations = map[string]string{v1alpha1.AnnotationNode: "hub-1"}
 	if notes := notesFor(hub, l); len(notes) != 1 {
 		t.Errorf("got %q for a proxy in the hub, want one note", notes)
+	}
+}
+
+func TestPlanProtectsExistingAddresses(t *testing.T) {
+	hub := newHub()
+	existing := mustPlan(t, hub, newRequest(withAddress("198.51.100.10")))
+	hub.LoadBalancers = []*clusterv1.LoadBalancer{existing.LoadBalancer}
+	hub.Pools = append(hub.Pools, existing.Pool)
+	proxy := &v1alpha1.Proxy{}
+	proxy.Status.Announcement = &v1alpha1.ProxyAnnouncement{Links: []v1alpha1.HostLink{{Address: "198.51.100.5/24"}}}
+	hub.Proxies = []*v1alpha1.Proxy{proxy}
+	otherName := func(r *Request) { r.Name = "other" }
+
+	for want, request := range map[string]Request{
+		"another address than 198.51.100.11":   newRequest(withAddress("198.51.100.11")),
+		"with --virtual-ip 198.51.100.10":      newRequest(func(r *Request) { r.Class = "control-planes" }),
+		"the address of the endpoint prod-us":  newRequest(otherName, withAddress("198.51.100.10")),
+		"broadcast address of 198.51.100.0/24": newRequest(otherName, withAddress("198.51.100.255")),
+	} {
+		if _, err := Plan(hub, request); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got the error %v, want %q", err, want)
+		}
+	}
+	mustPlan(t, hub, newRequest(withAddress("198.51.100.10")))
+}
+
+func TestEndpointIsInUseOnlyAsSoleWayToHealthyServer(t *testing.T) {
+	for name, test := range map[string]struct {
+		unhealthy int
+		reason    string
+		want      bool
+	}{
+		"running cluster":           {unhealthy: 2, want: true},
+		"deleted cluster":           {unhealthy: 3},
+		"the old holder has it too": {reason: clusterv1.ReasonDuplicateAddress},
+	} {
+		hub := newHub()
+		objects := mustPlan(t, hub, newRequest())
+		for _, target := range objects.Servers.Spec.Targets[:test.unhealthy] {
+			status := v1alpha1.TargetStatus{Name: target.Name, UID: target.UID, State: inspect.TargetUnhealthy}
+			objects.Servers.Status.Targets = append(objects.Servers.Status.Targets, status)
+		}
+		objects.LoadBalancer.Status.Addresses = []clusterv1.LoadBalancerAddress{{Value: "192.0.2.7"}}
+		objects.LoadBalancer.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionDegraded, Reason: test.reason}}
+		hub.LoadBalancers = []*clusterv1.LoadBalancer{objects.LoadBalancer}
+		hub.TargetGroups = []*v1alpha1.TargetGroup{objects.Servers}
+
+		if got := isInUse(hub, "prod-us"); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
 	}
 }

@@ -121,11 +121,58 @@ func validateServers(servers []netip.Addr, sample, own netip.Addr) error {
 	return nil
 }
 
-// Plan returns the objects of the requested endpoint. Of the hub's objects, it reads the classes and address
-// pools. It returns an error if the request is invalid, or if its class does not exist.
+// checkUnchanged returns an error if a request would give the existing LoadBalancer l of an endpoint another
+// address or class. The address is in the cluster's certificates and kubeconfigs.
+func checkUnchanged(l *clusterv1.LoadBalancer, r Request) error {
+	var current string
+	if len(l.Status.Addresses) > 0 {
+		current = l.Status.Addresses[0].Value
+	} else if len(l.Spec.Addresses) > 0 {
+		current = l.Spec.Addresses[0]
+	}
+
+	if r.Address.IsValid() && r.Address.String() != current {
+		return fmt.Errorf("the endpoint %s already exists with another address than %s; choose another name, or delete the endpoint if no cluster uses it",
+			r.Name, r.Address)
+	}
+	if r.Class != l.Spec.ClassName {
+		return fmt.Errorf("the endpoint %s already exists with the class %s; to change that, delete the endpoint, which interrupts the API, "+
+			"and create it again with --virtual-ip %s", r.Name, l.Spec.ClassName, cmp.Or(current, "and its address"))
+	}
+	return nil
+}
+
+// checkHostAddress returns an error if an address is the first or last one of a proxy's IPv4 subnet.
+func checkHostAddress(proxies []*v1alpha1.Proxy, address netip.Addr) error {
+	for _, p := range proxies {
+		if p.Status.Announcement == nil {
+			continue
+		}
+		for _, link := range p.Status.Announcement.Links {
+			subnet, err := netip.ParsePrefix(link.Address)
+			if err != nil || !address.Is4() || subnet.Bits() >= 31 || !subnet.Contains(address) {
+				continue
+			}
+			if !subnet.Contains(address.Prev()) || !subnet.Contains(address.Next()) {
+				return fmt.Errorf("%s is the network or broadcast address of %s; choose another one", address, subnet.Masked())
+			}
+		}
+	}
+	return nil
+}
+
+// Plan returns the objects of the requested endpoint. Of the hub's objects, it reads the classes, the address pools,
+// the proxies and the endpoint itself. It returns an error if the request is invalid, if its class does not exist,
+// or if the endpoint exists with another class or address.
 func Plan(hub *inspect.Objects, r Request) (Objects, error) {
-	if err := r.validate(); err != nil {
+	if err := cmp.Or(r.validate(), checkHostAddress(hub.Proxies, r.Address)); err != nil {
 		return Objects{}, err
+	}
+	if existing := hub.LoadBalancer(Namespace, r.Name); existing != nil && isEndpoint(existing, r.Name) {
+		r.Class = cmp.Or(r.Class, existing.Spec.ClassName)
+		if err := checkUnchanged(existing, r); err != nil {
+			return Objects{}, err
+		}
 	}
 	l, err := loadBalancerFor(r)
 	if err != nil {
@@ -151,9 +198,12 @@ func Plan(hub *inspect.Objects, r Request) (Objects, error) {
 	}
 
 	pool := poolWith(hub.Pools, r.Address)
-	if pool == nil || pool.Labels[v1alpha1.LabelEndpoint] == r.Name {
+	if pool == nil || isEndpoint(pool, r.Name) {
 		pool = addressPoolFor(r)
 		objects.Pool = pool
+	}
+	if owner := pool.Labels[v1alpha1.LabelEndpoint]; owner != "" && owner != r.Name {
+		return Objects{}, fmt.Errorf("%s is the address of the endpoint %s; choose another one", r.Address, owner)
 	}
 	if !slices.Contains(class.Spec.AddressPools, pool.Name) {
 		l.Spec.AddressPools = []string{pool.Name}

@@ -23,6 +23,8 @@ const (
 	Pending State = "Pending"
 	// Failed means that the user must act.
 	Failed State = "Failed"
+	// Refused means that nothing was changed, because the cluster would have become unreachable.
+	Refused State = "Refused"
 	// Updated and Deleted mean that the servers were changed, and that the endpoint is gone.
 	Updated State = "Updated"
 	Deleted State = "Deleted"
@@ -39,18 +41,22 @@ type Result struct {
 	Class    string `json:"class,omitempty"`
 	// Servers lists the addresses of the API servers after add-server or remove-server.
 	Servers []string `json:"servers,omitempty"`
-	// Message says why the state is AwaitingTakeover, Pending or Failed.
+	// Message says why the state is AwaitingTakeover, Pending, Failed or Refused.
 	Message string   `json:"message,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
+	// HubFlags selects the hub in the commands that WriteText suggests. Each flag has a leading space.
+	HubFlags string `json:"-"`
 }
 
 // Succeeded reports whether the command has done what it was asked to.
-func (r Result) Succeeded() bool { return r.State != Pending && r.State != Failed }
+func (r Result) Succeeded() bool {
+	return r.State != Pending && r.State != Failed && r.State != Refused
+}
 
 // WriteText prints the result for people.
 func (r Result) WriteText(w io.Writer) error {
 	p := output.NewPrinter(w)
-	explain := "kubectl fairlead explain loadbalancer " + r.Name + " -n " + Namespace
+	explain := "kubectl fairlead explain loadbalancer " + r.Name + " -n " + Namespace + r.HubFlags
 	switch r.State {
 	case Ready:
 		p.Line("✓ The endpoint %s is %s. For a new cluster, run this on the first control plane node:", r.Name, r.Endpoint)
@@ -62,6 +68,11 @@ func (r Result) WriteText(w io.Writer) error {
 	case Pending, Failed:
 		p.Line("✗ Endpoint %s: %s", r.Name, r.Message)
 		p.Line("  → Run the command again once that is resolved. For details, run %s", explain)
+		if r.Class != "" {
+			p.Line("  → The endpoint's objects remain until you run kubectl fairlead endpoint delete %s%s", r.Name, r.HubFlags)
+		}
+	case Refused:
+		p.Line("✗ Endpoint %s: %s", r.Name, r.Message)
 	case Updated:
 		p.Line("✓ The API servers of the endpoint %s are: %s", r.Name, strings.Join(r.Servers, ", "))
 	case Deleted:

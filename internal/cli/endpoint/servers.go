@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,11 +14,18 @@ import (
 	"fairlead.dev/fairlead/internal/cli/drain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const drainPollInterval = time.Second
+const (
+	drainPollInterval = time.Second
+	// updateAttempts is enough for a command for each server at once, beside the manager's status updates.
+	updateAttempts = 20
+)
+
+var errUnsafe = errors.New("the removal is unsafe")
 
 // get reads the LoadBalancer or the TargetGroup of an endpoint into o.
 func get(ctx context.Context, hub client.Reader, name string, o client.Object) error {
@@ -35,7 +43,8 @@ func notFound(name string) error {
 // updateServers changes the TargetGroup of an endpoint. It calls change again after a conflict.
 func updateServers(ctx context.Context, hub client.Client, name string, change func(*v1alpha1.TargetGroup) error) (Result, error) {
 	var g *v1alpha1.TargetGroup
-	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
+	backoff := wait.Backoff{Steps: updateAttempts, Duration: 50 * time.Millisecond, Jitter: 1}
+	err := retry.RetryOnConflict(backoff, func() error {
 		g = &v1alpha1.TargetGroup{}
 		if err := get(ctx, hub, name, g); err != nil {
 			return err
@@ -93,32 +102,38 @@ type Removal struct {
 // RemoveServer drains an API server and removes it from an endpoint. If ctx ends first, the drain continues, and
 // the call can be repeated.
 func RemoveServer(ctx context.Context, hub *inspect.Hub, name string, server netip.Addr, how Removal) (Result, error) {
-	g := &v1alpha1.TargetGroup{}
-	if err := get(ctx, hub.Client, name, g); err != nil {
-		return Result{}, err
-	}
-	i := indexOf(g, server)
-	if i < 0 {
-		return Result{}, fmt.Errorf("the endpoint %s has no API server %s; it has: %s", name, server, strings.Join(serversOf(g), ", "))
-	}
+	var targets drain.Targets
+	var plan drain.Result
+	// The check and the start of the drain are one update, so that concurrent removals cannot remove every server.
+	_, err := updateServers(ctx, hub.Client, name, func(g *v1alpha1.TargetGroup) error {
+		i := indexOf(g, server)
+		if i < 0 {
+			return fmt.Errorf("the endpoint %s has no API server %s; it has: %s", name, server, strings.Join(serversOf(g), ", "))
+		}
+		targets = drain.Targets{Namespace: Namespace, Group: name, Target: g.Spec.Targets[i].Name}
 
-	targets := drain.Targets{Namespace: Namespace, Group: name, Target: g.Spec.Targets[i].Name}
-	objects, err := hub.ReadNamespace(ctx, Namespace)
+		objects, err := hub.ReadNamespace(ctx, Namespace)
+		if err != nil {
+			return err
+		}
+		plan, err = drain.Plan(objects, targets)
+		if err != nil {
+			return err
+		}
+		if !how.Force && plan.RejectIfUnsafe() {
+			return errUnsafe
+		}
+		g.Spec.Targets[i].State = v1alpha1.TargetDraining
+		return nil
+	})
+	if errors.Is(err, errUnsafe) {
+		return Result{Name: name, State: Refused, Message: fmt.Sprintf("%s was not removed: %s. %s", server, plan.Message, plan.Fix)}, nil
+	}
 	if err != nil {
 		return Result{}, err
-	}
-	plan, err := drain.Plan(objects, targets)
-	if err != nil {
-		return Result{}, err
-	}
-	if !how.Force && plan.RejectIfUnsafe() {
-		return Result{Name: name, State: Failed, Message: fmt.Sprintf("%s was not removed: %s. %s", server, plan.Message, plan.Fix)}, nil
 	}
 
 	if how.Wait {
-		if _, err := drain.Apply(ctx, hub, targets, false); err != nil {
-			return Result{}, err
-		}
 		if err := plan.Wait(ctx, hub, targets, drainPollInterval, func(d *drain.Result) { how.Progress(d.Message) }); err != nil {
 			return Result{}, err
 		}

@@ -21,6 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -303,6 +304,9 @@ func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 		r.FromCondition(c, output.Broken)
 		if r.State == output.OK {
 			r.Message = fmt.Sprintf("LoadBalancer %s/%s, %s", l.Namespace, l.Name, output.Count(len(translate.Ports(l)), "port"))
+			if ranges := l.Spec.SourceRanges; len(ranges) > 0 {
+				r.Message += ", only for clients in " + diagnostic.List(ranges, output.MaxListedNames)
+			}
 		}
 		return r
 	}

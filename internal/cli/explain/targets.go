@@ -207,7 +207,8 @@ func targetEvidence(ms []inspect.EvaluatedTarget) []output.Evidence {
 				continue
 			}
 		}
-		out = append(out, output.Evidence{State: m.State, Text: fmt.Sprintf("%s %s %s", m.Name, m.Address, m.Text), Since: m.Since})
+		words := slices.Compact([]string{m.Name, m.Address, m.Text}) // A target may be named after its address.
+		out = append(out, output.Evidence{State: m.State, Text: strings.Join(words, " "), Since: m.Since})
 	}
 	if active > maxListedTargets {
 		out = append(out, output.Evidence{State: output.OK, Text: fmt.Sprintf("%d more targets are active", active-maxListedTargets)})

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -36,6 +37,8 @@ type Hub struct {
 	ProxyPools []*v1alpha1.ProxyPool
 	// Addresses holds the allocated addresses.
 	Addresses []*v1alpha1.Address
+	// ControlPlanes holds the LoadBalancers with that role, as NAMESPACE/NAME.
+	ControlPlanes sets.Set[string]
 	// OwnEndpoints holds those of the checked addresses at which the hub's own API server is reached.
 	OwnEndpoints sets.Set[netip.Addr]
 }
@@ -43,8 +46,8 @@ type Hub struct {
 // controlPlane is an endpoint of API servers, with the workload that holds its address.
 type controlPlane struct {
 	host, port string
-	// holder names a workload that runs kube-vip or keepalived. It is empty if the input has none.
-	holder string
+	// holders names the workloads that run kube-vip or keepalived. It is empty if the input has none.
+	holders []string
 	// kubeVIP holds the environment variables of kube-vip. It is nil for any other holder.
 	kubeVIP map[string]string
 }
@@ -81,7 +84,7 @@ func (o *Objects) ReadHub(ctx context.Context, hub *inspect.Hub) error {
 		return err
 	}
 
-	h := &Hub{Proxies: read.Proxies, OwnEndpoints: sets.New[netip.Addr]()}
+	h := &Hub{Proxies: read.Proxies, ControlPlanes: sets.New[string](), OwnEndpoints: sets.New[netip.Addr]()}
 	pools := func(l *v1alpha1.ProxyPoolList) []v1alpha1.ProxyPool { return l.Items }
 	h.ProxyPools, err = inspect.List(ctx, hub, read, "proxypools", &v1alpha1.ProxyPoolList{}, pools)
 	if err != nil {
@@ -91,6 +94,16 @@ func (o *Objects) ReadHub(ctx context.Context, hub *inspect.Hub) error {
 	h.Addresses, err = inspect.List(ctx, hub, read, "addresses", &v1alpha1.AddressList{}, addresses)
 	if err != nil {
 		return err
+	}
+	items := func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }
+	loadBalancers, err := inspect.List(ctx, hub, read, "loadbalancers", &clusterv1.LoadBalancerList{}, items)
+	if err != nil {
+		return err
+	}
+	for _, l := range loadBalancers {
+		if l.Spec.Role == clusterv1.RoleControlPlane {
+			h.ControlPlanes.Insert(nameOf(l))
+		}
 	}
 
 	for _, plane := range findControlPlanes(o) {
@@ -138,12 +151,12 @@ func runs(container *corev1.Container, program string) bool {
 // findControlPlanes returns the addresses of kube-vip's control plane feature. Without any, it returns the
 // cluster's endpoint, unless that is the address of one API server.
 func findControlPlanes(o *Objects) (planes []controlPlane) {
-	var keepalived string
+	var keepalived []string
 	for _, w := range o.workloads() {
 		for i := range w.spec.Containers {
 			container := &w.spec.Containers[i]
 			if runs(container, "keepalived") {
-				keepalived = cmp.Or(keepalived, w.object)
+				keepalived = append(keepalived, w.object)
 			}
 			if runs(container, "kube-vip") {
 				planes = appendKubeVIP(planes, w.object, container)
@@ -156,7 +169,7 @@ func findControlPlanes(o *Objects) (planes []controlPlane) {
 	if len(planes) > 0 || err != nil || slices.ContainsFunc(o.Pods, isServer) {
 		return planes
 	}
-	return []controlPlane{{host: host, port: port, holder: keepalived}}
+	return []controlPlane{{host: host, port: port, holders: keepalived}}
 }
 
 // appendKubeVIP adds the control plane addresses of a kube-vip container that planes lacks.
@@ -165,15 +178,21 @@ func appendKubeVIP(planes []controlPlane, object string, container *corev1.Conta
 	for _, variable := range container.Env {
 		env[variable.Name] = variable.Value
 	}
-	if !isEnabled(env["cp_enable"]) {
+	// Settings in flags or in other objects are not read, so such a container may serve a control plane.
+	_, isDecided := env["cp_enable"]
+	mayBeEnabled := !isDecided && (len(container.EnvFrom) > 0 || slices.Contains(container.Args, "--controlplane"))
+	if !isEnabled(env["cp_enable"]) && !mayBeEnabled {
 		return planes
 	}
 
 	for host := range strings.SplitSeq(cmp.Or(env["address"], env["vip_address"]), ",") {
-		plane := controlPlane{host: strings.TrimSpace(host), port: cmp.Or(env["port"], "6443"), holder: object, kubeVIP: env}
-		if !slices.ContainsFunc(planes, func(p controlPlane) bool { return p.host == plane.host }) {
-			planes = append(planes, plane)
+		host = strings.TrimSpace(host)
+		i := slices.IndexFunc(planes, func(p controlPlane) bool { return p.host == host })
+		if i < 0 {
+			i = len(planes)
+			planes = append(planes, controlPlane{host: host, port: cmp.Or(env["port"], "6443"), kubeVIP: env})
 		}
+		planes[i].holders = append(planes[i].holders, object)
 	}
 	return planes
 }
@@ -193,8 +212,12 @@ func checkControlPlanes(o *Objects) (results []Result) {
 
 		address, err := netip.ParseAddr(plane.host)
 		user := o.Hub.userOf(address)
-		if user != "" {
+		if user != "" && !o.Hub.ControlPlanes.Has(user) {
+			add(Blocked, "The hub has allocated this address to LoadBalancer %s, which is no control plane's; move that to another address", user)
+		} else if user != "" {
 			add(Note, "The hub already has this address, for LoadBalancer %s", user)
+		} else if plane.host == "" {
+			add(Changes, "The address is not among the container's environment variables, so it was not checked")
 		} else if err != nil {
 			add(Changes, "The check needs an IP address to tell whether the proxies can announce it; "+
 				"take over the address behind this name, or point the name at a new endpoint")
@@ -203,7 +226,7 @@ func checkControlPlanes(o *Objects) (results []Result) {
 			add(state, "%s", message)
 		}
 
-		if isTakenOver := user != "" && plane.holder == ""; !isTakenOver {
+		if isTakenOver := user != "" && len(plane.holders) == 0; !isTakenOver {
 			plane.describeChanges(add)
 		}
 		results = append(results, r)
@@ -217,16 +240,17 @@ func (p controlPlane) usesBGP() bool {
 
 // describeChanges names the holder of the address, and what users would notice after the takeover.
 func (p controlPlane) describeChanges(add func(state State, format string, args ...any)) {
+	holders := diagnostic.List(p.holders, output.MaxListedNames)
 	switch {
 	case p.kubeVIP != nil:
-		add(Note, "kube-vip holds the address, in %s", p.holder)
-	case p.holder != "":
-		add(Note, "keepalived probably holds the address, in %s", p.holder)
+		add(Note, "kube-vip manages the address, in %s", holders)
+	case len(p.holders) > 0:
+		add(Note, "keepalived probably manages the address, in %s", holders)
 	default:
 		add(Note, "No Pod holds the address; if keepalived on a host does, Fairlead can take it over, but not from a cloud's load balancer")
 	}
 
-	add(Changes, "Open connections close once, during the takeover")
+	add(Changes, "Open connections break once, during the takeover")
 	add(Changes, "Audit logs and firewalls on the nodes see a proxy's address instead of the client's")
 	if p.port != "6443" {
 		add(Changes, "Clients use port %s; pass it to \"endpoint create\" with --port, and that of the API servers with --server-port", p.port)
@@ -268,6 +292,9 @@ func (h *Hub) checkAnnouncement(address netip.Addr, byBGP bool) (_ State, messag
 		announcement := p.Status.Announcement
 		if announcement == nil || p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyDecommissioned {
 			continue
+		}
+		if slices.Contains(announcement.Gateways, address.String()) {
+			return Blocked, fmt.Sprintf("This is the default gateway of proxy %s, so the hub does not allocate the address", p.Name)
 		}
 		isEstablished := func(s v1alpha1.BGPSession) bool { return s.Established }
 		if byBGP && slices.ContainsFunc(announcement.BGPSessions, isEstablished) {

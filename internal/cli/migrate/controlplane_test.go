@@ -36,6 +36,7 @@ func TestCheckReportsVirtualIPOfControlPlane(t *testing.T) {
 	serving.Addresses = []*v1alpha1.Address{{
 		Spec: v1alpha1.AddressSpec{Address: "192.0.2.10", Holders: []v1alpha1.Holder{{Namespace: "fairlead-system", Name: "prod-us"}}},
 	}}
+	serving.ControlPlanes = sets.New("fairlead-system/prod-us")
 
 	for name, test := range map[string]struct {
 		manifests, endpoint string
@@ -47,11 +48,12 @@ func TestCheckReportsVirtualIPOfControlPlane(t *testing.T) {
 		"on another subnet":      {manifests: arp, hub: hubOnSubnet("10.0.0.5/24"), want: Blocked, says: "no proxy's subnet (10.0.0.0/24)"},
 		"without a hub":          {manifests: arp, want: Changes, says: "was not checked"},
 		"of the hub itself":      {manifests: arp, hub: own, want: Blocked, says: "the hub's own endpoint"},
-		"on several nodes":       {manifests: arp + "---\n" + kubeVIPPod("kube-vip-2", "cp_enable"), want: Changes, says: "kube-vip-1"},
+		"on several nodes":       {manifests: arp + "---\n" + kubeVIPPod("kube-vip-2", "cp_enable"), want: Changes, says: "kube-vip-2"},
 		"beside Services":        {manifests: kubeVIPPod("both", "cp_enable", "svc_enable"), want: Changes, says: "also serves Services"},
 		"by BGP":                 {manifests: kubeVIPPod("bgp", "cp_enable", "bgp_enable"), hub: near, want: Blocked, says: "No proxy has a BGP session"},
 		"held outside of Pods":   {endpoint: "192.0.2.10:6443", hub: near, want: Changes, says: "keepalived on a host"},
 		"after the takeover":     {endpoint: "192.0.2.10:6443", hub: serving, want: Ready, says: "fairlead-system/prod-us"},
+		"allocated to a Service": {manifests: arp, hub: &Hub{Addresses: serving.Addresses}, want: Blocked, says: "no control plane's"},
 		"in a KubeadmControlPlane": {
 			manifests: "{apiVersion: controlplane.cluster.x-k8s.io/v1beta2, kind: KubeadmControlPlane, metadata: {namespace: default, name: prod}, " +
 				fmt.Sprintf("spec: {kubeadmConfigSpec: {files: [{content: %q}]}}}", arp),

@@ -80,6 +80,14 @@ func (s *APIServers) start(name string, hostNumber int) error {
 	return err
 }
 
+// Addresses returns the IP addresses of the servers.
+func (s *APIServers) Addresses() (addresses []string) {
+	for _, server := range s.servers {
+		addresses = append(addresses, server.address.String())
+	}
+	return addresses
+}
+
 func backAddress(hostNumber int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 2, 0, byte(hostNumber)})
 }
