@@ -43,6 +43,7 @@ status:
     foreignAddresses: [192.0.2.6]
     uniqueAddresses: [192.0.2.5]
     links: [{address: 192.0.2.20/24, mac: "02:00:00:00:00:01"}]
+    extraAddresses: [{address: 192.0.2.10/32, mac: "02:00:00:00:00:01"}]
     gateways: [192.0.2.1]
     openConnections: 3
   conditions: [{type: Ready, status: "True", reason: Serving, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
