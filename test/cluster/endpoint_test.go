@@ -195,8 +195,10 @@ func TestEndpointWithoutClusterAPI(t *testing.T) {
 	t.Log("One API server loses etcd.")
 	broken := l.nodes[1]
 	l.on(broken, "nft 'table inet test { chain output { type filter hook output priority 0; ip daddr 127.0.0.1 tcp dport 2379 reject with tcp reset; }; }'")
-	l.waitForOutput(hubStatus, broken.IP().String()+" from hub-1 (status 500, failed checks: etcd")
-	l.waitForOutput(explainEndpoint, "status 500, failed checks: etcd")
+	// The API server waits as long for etcd as the proxy waits for the API server, so either can give up first.
+	const withCause = ` | sed -E 's/status 500, failed checks: etcd|reading the response: timed out/CAUSE/'`
+	l.waitForOutput(hubStatus+withCause, broken.IP().String()+" from hub-1 (CAUSE")
+	l.waitForOutput(explainEndpoint+withCause, broken.IP().String()+" unhealthy: hub-1 HTTPS:6443/readyz CAUSE")
 	l.on(broken, "nft delete table inet test")
 
 	t.Log("One API server refuses anonymous requests.")

@@ -167,14 +167,14 @@ func canMove(l *clusterv1.LoadBalancer, address netip.Addr) bool {
 	return translate.AwaitsPublication(l)
 }
 
-// reportReplacement tells the user that a foreign address was replaced. It sets s.Degraded, unless that is
-// already set, until newAddressPeriod has passed for the new address. Agents turn the warning into an
-// event.
+// reportReplacement tells the user that a foreign address was replaced. It sets s.Degraded until
+// newAddressPeriod has passed for the new address, unless that would hide a present problem. Agents turn
+// the warning into an event.
 func (b *Backend) reportReplacement(f *evaluation, s *backend.Status) {
 	for _, e := range f.allocation.Entries {
 		h, _ := e.Holder(f.Ref())
 		remaining := b.remainsNewFor(e)
-		if len(h.Settings.Replaces) == 0 || remaining <= 0 || s.Degraded != nil {
+		if len(h.Settings.Replaces) == 0 || remaining <= 0 || s.Degraded != nil || len(s.Ignored) > 0 {
 			continue
 		}
 
