@@ -64,7 +64,7 @@ var (
 
 var (
 	// The longest run of "fairlead endpoint create", in seconds.
-	endpointCreateBounds = report.AtMost(10, 10)
+	endpointCreateBounds = report.AtMost(10, 2) // 0.9
 	// The longest time in seconds from the removal of an address from its old holder until a proxy answers for it.
-	takeoverBounds = report.AtMost(5, 5)
+	takeoverBounds = report.AtMost(5, 4) // 3.1
 )
