@@ -19,6 +19,7 @@ dead-peers: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passe
 demo: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:23:21Z","seconds":171}
 differential: {"commit":"d24cdaf132ad60be7a2f502c20021328e79a1a39","result":"passed","date":"2027-01-04T22:26:17Z","seconds":123}
 dns: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:33:35Z","seconds":62}
+endpoint: {"commit":"5784ff1d3018cda8dc40cac49d21d80b748d7f45","result":"passed","date":"2027-01-08T13:40:31Z","seconds":861}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
 gateway-versions: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:22:24Z","seconds":134}
