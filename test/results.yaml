@@ -1,7 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 agent-neighbors: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:24:25Z","seconds":55}
 announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
-api-servers: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:29:38Z","seconds":191}
+api-servers: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:55:12Z","seconds":197}
 aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:15:20Z","seconds":501}
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
 bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:54:02Z","seconds":84}
@@ -23,7 +23,7 @@ endpoint: {"commit":"5784ff1d3018cda8dc40cac49d21d80b748d7f45","result":"passed"
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
 gateway-versions: {"commit":"66c2f98f52622e594fb20b0584a4d6f7fa81251a","result":"passed","date":"2027-01-08T10:22:24Z","seconds":134}
-guides: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:15:22Z","seconds":233}
+guides: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:51:53Z","seconds":192}
 haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:30:03Z","seconds":69}
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
 http-neighbors: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:26:37Z","seconds":222}
