@@ -41,7 +41,7 @@ func newEndpointLab(t *testing.T, nodes int) *endpointLab {
 	kubetest.Must(t, err)
 	wrapper, err := os.ReadFile("test/cluster/testdata/kubeadm-wrapper.sh")
 	kubetest.Must(t, err)
-	// Several control plane nodes need leader election, and patience with two cores.
+	// Several control plane nodes need leader election, and longer timeouts on two cores.
 	config = strings.NewReplacer(
 		`{name: leader-elect, value: "false"}`, `{name: leader-elect-lease-duration, value: 40s}, {name: leader-elect-renew-deadline, value: 30s}`,
 		`{name: unsafe-no-fsync, value: "true"}`, `{name: unsafe-no-fsync, value: "true"}, {name: election-timeout, value: "5000"}`,

@@ -42,7 +42,7 @@ func TestTakeOverVirtualIP(t *testing.T) {
 		for _, h := range balancers {
 			l.on(h, "systemctl kill --signal=KILL keepalived")
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // Leave time for an unwanted takeover.
 		l.waitForOutput(hubStatus, "DuplicateAddress")
 		l.run("Stop keepalived")
 	})
@@ -161,7 +161,7 @@ func (l *takeoverLab) goBack(section string) {
 
 	watch, stop := l.watchARP()
 	defer stop()
-	time.Sleep(2 * time.Second)
+	time.Sleep(2 * time.Second) // Leave time for an unwanted answer from a proxy.
 	if proxies, old := watch.Tenures(l.proxyMACs); len(proxies) > 0 || len(old) == 0 {
 		l.t.Fatalf("the proxies answered during %v, and the old holders during %v", proxies, old)
 	}

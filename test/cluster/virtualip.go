@@ -51,6 +51,7 @@ func WatchARP(ctx context.Context, from Host, address netip.Addr) (*ARPWatch, er
 		defer client.Close()
 		for ctx.Err() == nil {
 			// A lost request only makes a tenure look shorter.
+			// A request that fails gets no answer, which the watch records as silence.
 			_ = errors.Join(client.Request(address), client.SetReadDeadline(time.Now().Add(arpInterval)))
 			for packet, _, err := client.Read(); err == nil; packet, _, err = client.Read() {
 				if packet.Operation == arp.OperationReply && packet.SenderIP == address {

@@ -152,7 +152,7 @@ func probeProtocol(conn net.Conn, address string, c lb.Check) error {
 	return fmt.Errorf("unsupported health check type %q", c.Kind)
 }
 
-// probeHTTP sends the GET request of a health check, and judges only the status line. Statuses 200 to 399 pass,
+// probeHTTP sends the GET request of a health check, whose status line decides the result. Statuses 200 to 399 pass,
 // as do the check's additional codes. The path is written into the request as it is, so it must not contain
 // spaces or control characters, which could inject headers.
 func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {

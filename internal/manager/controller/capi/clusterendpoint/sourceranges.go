@@ -90,7 +90,9 @@ func (r *Reconciler) desiredSourceRanges(c *unstructured.Unstructured, control c
 
 // sourceRangesCause returns a message if l admits other clients than its Cluster requests, and "" otherwise.
 // Fairlead does not correct l, because a narrower list resets connections at once. l may be nil.
-func (r *Reconciler) sourceRangesCause(c *unstructured.Unstructured, control contract.Reference, infra *rules.InfraCluster, l *clusterv1.LoadBalancer) string {
+func (r *Reconciler) sourceRangesCause(
+	c *unstructured.Unstructured, control contract.Reference, infra *rules.InfraCluster, l *clusterv1.LoadBalancer,
+) string {
 	if l == nil {
 		return ""
 	}
