@@ -6,7 +6,8 @@ aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","dat
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
 bootstrap-clouds: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:54:02Z","seconds":84}
 capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
-capi: {"commit":"4d70c679cda6cc27e50e15e22942932f226c485a","result":"passed","date":"2027-01-08T00:47:35Z","seconds":1335}
+capi: {"commit":"2d4a228cd52ab87bb16b585cce58b7153ebdc334","result":"passed","date":"2027-01-08T15:18:36Z","seconds":1267}
+capi-endpoint: {"commit":"2d4a228cd52ab87bb16b585cce58b7153ebdc334","result":"passed","date":"2027-01-08T14:44:57Z","seconds":1112}
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"746cfbcb5cd6bb51496327715f2f0b3a2b2261ef","result":"passed","date":"2027-01-06T06:50:31Z","seconds":469}
 cluster: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:32Z","seconds":418}
@@ -28,7 +29,7 @@ haproxy: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed",
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
 http-neighbors: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:26:37Z","seconds":222}
 ingress: {"commit":"f45e800f14c4cc49afbf0b9a9dfecda3f3600e11","result":"passed","date":"2027-01-05T04:30:08Z","seconds":203}
-install: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:42:59Z","seconds":740}
+install: {"commit":"2d4a228cd52ab87bb16b585cce58b7153ebdc334","result":"passed","date":"2027-01-08T14:57:13Z","seconds":734}
 integration: {"commit":"87134e1d75dac94dedbd05c15ba84c89a167cb6e","result":"passed","date":"2027-01-04T20:31:27Z","seconds":36}
 ipv6: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:02:46Z","seconds":75}
 kernel: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:23:30Z","seconds":1126}
