@@ -227,11 +227,11 @@ linters:
         # The agent's decisions are pure functions of API objects too.
         pure:
           files:
-            - "${base-path}/internal/agent/commalist/**"
+            - "${base-path}/internal/util/commalist/**"
             - "${base-path}/internal/agent/feedback/**"
             - "${base-path}/internal/agent/hubname/**"
             - "${base-path}/internal/agent/ingressnginx/**"
-            - "${base-path}/internal/agent/jsonsize/**"
+            - "${base-path}/internal/util/jsonsize/**"
             - "${base-path}/internal/agent/nodetargets/**"
             - "${base-path}/internal/agent/routespec/**"
           deny:

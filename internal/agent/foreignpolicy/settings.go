@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/commalist"
 	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/internal/util/commalist"
 )
 
 func (p *parser) parseSourceRanges() {

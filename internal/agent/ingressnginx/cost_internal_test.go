@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/util/jsonsize"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/util/jsonsize"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
 )

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/jsonsize"
 	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/model/translate"
+	"fairlead.dev/fairlead/internal/util/jsonsize"
 	"k8s.io/utils/ptr"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/commalist"
+	"fairlead.dev/fairlead/internal/util/commalist"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 

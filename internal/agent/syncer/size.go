@@ -3,7 +3,7 @@ package syncer
 import (
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/agent/jsonsize"
+	"fairlead.dev/fairlead/internal/util/jsonsize"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
