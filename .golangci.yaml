@@ -224,22 +224,6 @@ linters:
             - "${base-path}/internal/model/lb/**"
             - "${base-path}/internal/model/regex/**"
           allow: [$gostd, fairlead.dev/fairlead/internal/model/regex]
-        # The agent's decisions are pure functions of API objects too.
-        pure:
-          files:
-            - "${base-path}/internal/util/commalist/**"
-            - "${base-path}/internal/agent/feedback/**"
-            - "${base-path}/internal/agent/hubname/**"
-            - "${base-path}/internal/agent/ingressnginx/**"
-            - "${base-path}/internal/util/jsonsize/**"
-            - "${base-path}/internal/agent/nodetargets/**"
-            - "${base-path}/internal/agent/routespec/**"
-          deny:
-            - pkg: k8s.io/client-go
-            - pkg: sigs.k8s.io/controller-runtime
-            - pkg: fairlead.dev/fairlead/internal/agent/podtargets
-            - pkg: fairlead.dev/fairlead/internal/agent/routing
-            - pkg: fairlead.dev/fairlead/internal/agent/syncer
         # Data planes, tunnels, health checks, DNS and test clients do not know Kubernetes.
         without-kubernetes:
           files:

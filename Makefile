@@ -108,7 +108,7 @@ generate: ## Generate deep copy functions, CRDs, and the API and command referen
 	$(BIG) go test -count=1 -vet=off ./cmd/fairlead -run TestCLIReference -update
 
 golden: ## Write the expected output of the cases in test/golden; review the difference
-	go test -count=1 -vet=off ./internal/agent/ingressnginx ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
+	go test -count=1 -vet=off ./internal/model/source/ingressnginx ./internal/agent/source/gateway ./internal/agent/source/ingress -run Golden -update
 	go test -count=1 -vet=off ./internal/dataplane/layer7/envoy ./internal/dataplane/layer7/nginx -run Golden -update
 
 site: ## Build the documentation site in bin/site, and check its links and search (needs Python and npm)

@@ -195,7 +195,8 @@ long:
   about: Large Services, noisy tenants and hosted control planes on the demo's clusters
   needs: [build, kube, nft, envoy]
   packages: [test/demo]
-  covers: [cmd/fairlead-demo, internal/agent, internal/proxy/certificates, docs/guides/hosted-control-planes.md, docs/guides/migrate.md]
+  covers: [cmd/fairlead-demo, internal/agent, internal/model/source, internal/proxy/certificates, docs/guides/hosted-control-planes.md,
+    docs/guides/migrate.md]
 - name: kine
   about: The demo's tour on the datastore of k3s
   sharesMachine: true
@@ -228,7 +229,7 @@ long:
   needs: [cluster-images, metallb, curl]
   packages: [test/cluster]
   tests: QuickStart|BesideMetalLB
-  covers: [charts, internal/install, internal/cli/check, internal/cli/command, internal/agent/serviceclaim,
+  covers: [charts, internal/install, internal/cli/check, internal/cli/command, internal/model/source/serviceclaim,
     docs/getting-started.md, docs/guides/trial.md]
 - name: install
   about: Manifests, systemd units and credentials
@@ -330,7 +331,7 @@ long:
   needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
   packages: [test/cluster]
   tests: HostPortsStayPrivate|OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
-  covers: [internal/agent/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,
+  covers: [internal/model/source/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,
     internal/dataplane/host/hostports, internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
 - name: conformance
   about: Gateway API's conformance suite, on the standard channel

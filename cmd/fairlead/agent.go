@@ -5,8 +5,8 @@ import (
 	"log/slog"
 
 	"fairlead.dev/fairlead/internal/agent/connectors"
-	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"github.com/spf13/cobra"
 )
 

@@ -31,7 +31,7 @@ func reasonFiles() []string {
 	return []string{
 		"api/cluster/v1beta1/conditions.go",
 		"api/fairlead/v1alpha1/conditions.go",
-		"internal/agent/feedback/reasons.go",
+		"internal/model/source/feedback/reasons.go",
 		"internal/agent/syncer/errors.go",
 		"internal/kube/watchhealth/watchhealth.go",
 		"internal/proxy/report/status.go",

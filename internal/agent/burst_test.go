@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"

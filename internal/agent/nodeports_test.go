@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 

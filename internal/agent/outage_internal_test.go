@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 )

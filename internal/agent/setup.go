@@ -11,9 +11,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/aliases"
 	"fairlead.dev/fairlead/internal/agent/connectors"
-	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -27,6 +25,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube/skewclient"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/skew"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"

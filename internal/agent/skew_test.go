@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"

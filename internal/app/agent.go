@@ -10,7 +10,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
@@ -23,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	capicontroller "fairlead.dev/fairlead/internal/manager/controller/capi"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 

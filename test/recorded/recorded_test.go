@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/cli/migrate"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	v1 "k8s.io/api/core/v1"

@@ -7,9 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 )

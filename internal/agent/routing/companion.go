@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

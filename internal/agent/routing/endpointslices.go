@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"

@@ -13,8 +13,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"

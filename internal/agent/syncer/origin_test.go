@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"k8s.io/apimachinery/pkg/util/sets"
 )

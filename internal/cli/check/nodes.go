@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/agent/hubname"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"

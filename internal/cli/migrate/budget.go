@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"sigs.k8s.io/yaml"
 )
 

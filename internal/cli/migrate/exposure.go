@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/lbclass"
+	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/lbclass"
 )
 
 // GatewayResult is the verdict for an object of Gateway API, or for a policy of another implementation.

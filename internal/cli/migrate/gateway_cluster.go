@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"

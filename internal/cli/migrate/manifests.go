@@ -8,7 +8,7 @@ import (
 	"regexp"
 
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -8,9 +8,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"

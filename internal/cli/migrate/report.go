@@ -13,8 +13,8 @@ import (
 	"io"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 )
 
 // State says whether something can move to Fairlead.

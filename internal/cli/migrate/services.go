@@ -8,9 +8,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"

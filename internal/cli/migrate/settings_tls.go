@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 )
 
 var (

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"

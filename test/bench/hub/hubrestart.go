@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/nodetargets"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/poll"

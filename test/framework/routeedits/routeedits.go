@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 )
 
 // Passwords is the password file of a Site.

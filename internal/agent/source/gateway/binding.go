@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"k8s.io/apimachinery/pkg/util/sets"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )

@@ -3,9 +3,9 @@ package gateway
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 

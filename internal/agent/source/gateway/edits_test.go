@@ -7,8 +7,8 @@ import (
 	"time"
 
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/framework/routeedits"
 	v1 "k8s.io/api/core/v1"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 

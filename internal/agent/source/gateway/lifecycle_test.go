@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/foreignpolicy"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"

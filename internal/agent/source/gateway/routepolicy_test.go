@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	v1 "k8s.io/api/core/v1"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/util/jsonsize"
 	"k8s.io/apimachinery/pkg/util/sets"

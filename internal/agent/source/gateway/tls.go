@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"

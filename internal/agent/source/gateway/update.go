@@ -9,10 +9,10 @@ import (
 	"reflect"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"

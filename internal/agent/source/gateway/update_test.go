@@ -12,7 +12,7 @@ import (
 	"time"
 
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"

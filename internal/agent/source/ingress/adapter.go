@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/lru"

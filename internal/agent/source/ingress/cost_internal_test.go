@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/util/cert"

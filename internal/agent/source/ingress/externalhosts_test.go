@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	v1 "k8s.io/api/core/v1"
 )
 

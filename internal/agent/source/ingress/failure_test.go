@@ -11,10 +11,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"

@@ -12,10 +12,10 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
-	"fairlead.dev/fairlead/internal/agent/lbclass"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"

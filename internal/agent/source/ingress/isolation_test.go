@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"

@@ -7,9 +7,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/ipam"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routespec"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/hubname"
-	"fairlead.dev/fairlead/internal/agent/ingressnginx"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/nodetargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"

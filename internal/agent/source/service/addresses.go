@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/lbaddress"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/source/lbaddress"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
 )

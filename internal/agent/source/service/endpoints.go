@@ -3,8 +3,8 @@ package service
 import (
 	"context"
 
-	"fairlead.dev/fairlead/internal/agent/feedback"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	v1 "k8s.io/api/core/v1"
 )
 

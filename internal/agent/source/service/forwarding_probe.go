@@ -6,10 +6,10 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/feedback"
-	"fairlead.dev/fairlead/internal/agent/hubname"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	utilnet "k8s.io/utils/net"
 )

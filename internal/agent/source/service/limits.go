@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/lbaddress"
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/lbaddress"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )

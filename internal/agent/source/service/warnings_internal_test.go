@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
 )
