@@ -124,8 +124,8 @@ long:
   about: Attacks on the tunnel, and its maintenance
   needs: [build, kube, nft, ip, conntrack, envoy]
   packages: [test/tunnel]
-  covers: &tunnel [internal/tunnel, internal/model/tunneladdr, internal/proxy/tunnels, internal/agent/aliases,
-    internal/agent/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
+  covers: &tunnel [internal/tunnel, internal/model/tunneladdr, internal/proxy/tunnels, internal/agent/tunnel/aliases,
+    internal/agent/tunnel/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
 - name: dead-peers
   about: Streams through Envoy whose Pod, Node or client vanishes
   estimatedMinutes: 3
@@ -184,7 +184,7 @@ long:
   needs: [kube]
   packages: [internal/agent]
   tests: NoisyNeighbor
-  covers: [internal/agent/aliases, internal/agent/syncer, internal/agent/source/gateway]
+  covers: [internal/agent/tunnel/aliases, internal/agent/syncer, internal/agent/source/gateway]
 - name: gateway-versions
   about: The agent with older and newer Gateway API CRDs, undecodable objects and failing watches
   sharesMachine: true
@@ -388,7 +388,7 @@ long:
   needs: [cluster-images, conformance-suite, curl]
   packages: [test/cluster]
   tests: TunnelConformance
-  covers: [internal/tunnel/connector, internal/agent/aliases]
+  covers: [internal/tunnel/connector, internal/agent/tunnel/aliases]
 - name: slow-api
   about: The guides with slow and failing API servers; FAIRLEAD_API_FAULT_SEED selects other faults, and 0 none
   sharesMachine: true

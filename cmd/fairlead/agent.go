@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"fairlead.dev/fairlead/internal/agent/connectors"
+	"fairlead.dev/fairlead/internal/agent/tunnel/connectors"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"github.com/spf13/cobra"

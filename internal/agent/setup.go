@@ -9,8 +9,6 @@ import (
 	"math"
 	"time"
 
-	"fairlead.dev/fairlead/internal/agent/aliases"
-	"fairlead.dev/fairlead/internal/agent/connectors"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
@@ -20,6 +18,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/traffic"
+	"fairlead.dev/fairlead/internal/agent/tunnel/aliases"
+	"fairlead.dev/fairlead/internal/agent/tunnel/connectors"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/skewclient"

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/connector"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/connectors"
+	"fairlead.dev/fairlead/internal/agent/tunnel/connectors"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
