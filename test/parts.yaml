@@ -220,7 +220,7 @@ long:
   sharesMachine: true
   needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq]
   packages: [test/dns]
-  covers: [internal/dns, internal/manager/controller/dns, internal/proxy/announce/dhcp]
+  covers: [internal/dns, internal/manager/controller/dns, internal/proxy/dhcp]
 
 # Installation and upgrades
 - name: guides
