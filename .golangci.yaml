@@ -134,6 +134,20 @@ linters:
           deny:
             - pkg: fairlead.dev/fairlead/internal
             - pkg: sigs.k8s.io/controller-runtime
+        announce:
+          files:
+            - "${base-path}/internal/announce/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/dataplane
+            - fairlead.dev/fairlead/internal/proxy
+            - fairlead.dev/fairlead/internal/announce
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: sigs.k8s.io/controller-runtime
         agent:
           files:
             - "${base-path}/internal/agent/**"
@@ -294,6 +308,7 @@ linters:
             - pkg: fairlead.dev/fairlead/internal/manager
             - pkg: fairlead.dev/fairlead/internal/dataplane
             - pkg: fairlead.dev/fairlead/internal/proxy
+            - pkg: fairlead.dev/fairlead/internal/announce
             - pkg: fairlead.dev/fairlead/internal/agent
         # The cloud SDKs are slow to compile, so only their own packages import them.
         bootstrap:

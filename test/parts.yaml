@@ -37,7 +37,7 @@ e2e:
   - internal/dataplane/host/returnpath
   - internal/dataplane/netfilter/nl
   - internal/dataplane/nftables
-  - internal/proxy/announce/relay
+  - internal/announce/relay
   - internal/tunnel/server
   - test/framework/netns
   - test/framework/traffic
@@ -87,14 +87,14 @@ long:
   estimatedMinutes: 20
   needs: [build, kube, nft, envoy]
   packages: [test/faults]
-  covers: [internal/app, internal/proxy, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
+  covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: soak
   about: The rounds in which the soak test has found faults
   estimatedMinutes: 25
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/soak]
-  covers: [internal/model/verdict, internal/proxy/monitor, internal/proxy/announce/membership, internal/manager/controller/externallb,
+  covers: [internal/model/verdict, internal/proxy/monitor, internal/announce/membership, internal/manager/controller/externallb,
     internal/tunnel/connector]
 - name: random-soak
   about: Ten minutes of random faults, with a new seed in each run
@@ -102,12 +102,12 @@ long:
   packages: [test/soak]
   tests: RandomSoak
   estimatedMinutes: 13
-  covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/tunnel]
+  covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/announce, internal/tunnel]
 - name: announce
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
   packages: [test/announce]
-  covers: [internal/proxy/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
+  covers: [internal/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
     internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
   about: Clients and Services that use up connections, source ports and kernel memory
@@ -157,7 +157,7 @@ long:
 - name: simulation
   about: Random faults on a fake clock
   packages: [test/simulation]
-  covers: [internal/proxy, internal/model/proxystate, internal/model/targetstate, internal/model/ipam, internal/model/translate,
+  covers: [internal/proxy, internal/announce, internal/model/proxystate, internal/model/targetstate, internal/model/ipam, internal/model/translate,
     internal/manager/allocator, internal/manager/backend/proxy, internal/manager/proxytracker, internal/manager/recovery]
 
 # The hub and agents
@@ -242,7 +242,7 @@ long:
   about: Upgrades from an earlier commit, and version skew
   needs: [build, kube, nft, envoy]
   packages: [test/upgrade]
-  covers: &upgrade [api, cmd/fairlead, config/crd, internal/agent, internal/manager, internal/model, internal/kube, internal/proxy,
+  covers: &upgrade [api, cmd/fairlead, config/crd, internal/agent, internal/manager, internal/model, internal/kube, internal/proxy, internal/announce,
     internal/dataplane/nftables, internal/dataplane/layer7, internal/util/version]
 - name: next-version
   about: Every order of upgrading to a synthetic next version, and of rolling back
@@ -283,7 +283,7 @@ long:
   needs: [cluster-images, systemctl, keepalived, haproxy, conntrack]
   packages: [test/cluster]
   tests: EndpointWithoutClusterAPI|TakeOverVirtualIP
-  covers: [internal/cli/endpoint, internal/cli/migrate/controlplane.go, internal/proxy/announce/probe.go,
+  covers: [internal/cli/endpoint, internal/cli/migrate/controlplane.go, internal/announce/probe.go,
     docs/guides/control-plane-kubeadm.md, docs/guides/migrate-control-plane.md]
 - name: cold-start
   about: A pool of static Pods that returns from a power cut without the hub, and a proxy under systemd
@@ -291,7 +291,7 @@ long:
   needs: [cluster-images, systemctl, pgrep]
   packages: [test/cluster]
   tests: ColdStartWithoutHub|ProxyUnderSystemd
-  covers: [config/static-pod, config/systemd, cmd/fairlead/proxy_join.go, internal/install/host.go, internal/proxy/announce,
+  covers: [config/static-pod, config/systemd, cmd/fairlead/proxy_join.go, internal/install/host.go, internal/announce,
     internal/proxy/checkpoint, docs/guides/control-plane-proxies.md]
 - name: power-cut
   about: Serving from the checkpoint while the hub's control plane stays off
@@ -367,7 +367,7 @@ long:
   needs: [cluster-images, curl]
   packages: [test/cluster]
   tests: IPv6Only
-  covers: [internal/proxy/announce/layer2, internal/dataplane/host/hostaddr]
+  covers: [internal/announce/layer2, internal/dataplane/host/hostaddr]
 - name: cloud-hub
   about: A hub behind another load balancer
   sharesMachine: true
@@ -419,7 +419,7 @@ long:
   needs: [cluster-images, kube, capi, conntrack, keepalived, haproxy, curl]
   packages: [test/capi]
   tests: ControlPlaneSourceRanges|TakeOverVirtualIP
-  covers: [internal/model/capi/machines, internal/manager/controller/capi/clusterendpoint, internal/proxy/announce/probe.go,
+  covers: [internal/model/capi/machines, internal/manager/controller/capi/clusterendpoint, internal/announce/probe.go,
     docs/guides/control-plane-endpoint.md, docs/guides/migrate-control-plane.md]
 - name: vsphere
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
@@ -477,7 +477,7 @@ long:
   about: The unit tests and nftables under the race detector
   function: race_unit
   estimatedMinutes: 30
-  covers: &race [internal/dataplane, internal/proxy, internal/tunnel, internal/telemetry, test/framework]
+  covers: &race [internal/dataplane, internal/proxy, internal/announce, internal/tunnel, internal/telemetry, test/framework]
 - name: race-integration
   about: The integration tests and the demo's tour under the race detector
   function: race_integration

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 
+	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/host/returnpath"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 	tunnelserver "fairlead.dev/fairlead/internal/tunnel/server"
 )
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	announcecontroller "fairlead.dev/fairlead/internal/announce/controller"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
@@ -16,7 +17,6 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy"
-	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/tunnels"
 	"fairlead.dev/fairlead/internal/proxy/watch"

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/internal/announce"
+	announcecontroller "fairlead.dev/fairlead/internal/announce/controller"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/host/ebpf"
@@ -26,8 +28,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy"
-	"fairlead.dev/fairlead/internal/proxy/announce"
-	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/tunnels"

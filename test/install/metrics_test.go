@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/announce"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/health"
@@ -21,7 +22,6 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"
 	"fairlead.dev/fairlead/internal/manager/controller/tunnel"
 	"fairlead.dev/fairlead/internal/proxy"
-	"fairlead.dev/fairlead/internal/proxy/announce"
 	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/tunnel/connector"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/test/bench/report"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	announcecontroller "fairlead.dev/fairlead/internal/proxy/announce/controller"
+	announcecontroller "fairlead.dev/fairlead/internal/announce/controller"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/membership"
 )
 
 // heartbeatSocket owns the UDP socket that carries the heartbeats of all subnets. Coordinator.mu guards it.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce/flowsync"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
 )
 
 // fakeExchange is an exchange whose peers never answer.

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
 // route is the state of one Route.

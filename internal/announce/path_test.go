@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/handshake"
+	"fairlead.dev/fairlead/internal/announce/membership"
 )
 
 func TestPathTestsForgetUnansweredRequest(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/announce/handshake"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/handshake"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 )
 

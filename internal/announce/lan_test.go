@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce/bgp"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/verdict"
-	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -3,9 +3,9 @@ package announce
 import (
 	"slices"
 
+	"fairlead.dev/fairlead/internal/announce/layer2"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
 // dropRetired withdraws and forgets the retired routes whose last connection has closed.

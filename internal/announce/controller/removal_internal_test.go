@@ -3,7 +3,7 @@ package controller
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/proxy/announce"
+	"fairlead.dev/fairlead/internal/announce"
 )
 
 func TestRemovedProxyDrainsWithoutHub(t *testing.T) {

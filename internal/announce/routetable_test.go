@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

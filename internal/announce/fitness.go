@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/verdict"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 )
 
 // yieldGrace is how long a proxy must yield an address because of a fault before that is reported.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/announce/layer2"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/membership"
 )
 
 // subnetSet owns the subnets that routes have used, and finds their problems. Coordinator.mu guards

@@ -3,7 +3,7 @@ package announce
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
+	"fairlead.dev/fairlead/internal/announce/flowsync"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -5,10 +5,10 @@ import (
 	"net"
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/announce/layer2"
+	"fairlead.dev/fairlead/internal/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
 )
 
 // subnet is a link on which this proxy announces addresses or relays packets.

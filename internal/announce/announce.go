@@ -35,8 +35,8 @@ import (
 	"net/netip"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
+	"fairlead.dev/fairlead/internal/announce/bgp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce/flowsync"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"k8s.io/apimachinery/pkg/util/sets"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proxy/announce/flowsync"
+	"fairlead.dev/fairlead/internal/announce/flowsync"
 )
 
 // flowWait limits how long a starting proxy waits for the displaced flows of its peers.

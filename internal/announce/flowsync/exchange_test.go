@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/model/lb"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
 	"fairlead.dev/fairlead/internal/util/wake"
 	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/poll"

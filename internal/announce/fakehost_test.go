@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/internal/announce/bgp"
+	"fairlead.dev/fairlead/internal/announce/layer2"
+	"fairlead.dev/fairlead/internal/announce/relay"
 )
 
 // operation is something that a test can make fail on a node.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/membership"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/wake"
 )

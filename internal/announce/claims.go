@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proxy/announce/membership"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/internal/announce/membership"
+	"fairlead.dev/fairlead/internal/announce/relay"
 )
 
 // hubAnswerValidity is how long the hub counts as reachable after a call to HubAnswered. It lasts

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/proxy/announce/bgp"
-	"fairlead.dev/fairlead/internal/proxy/announce/layer2"
-	"fairlead.dev/fairlead/internal/proxy/announce/relay"
+	"fairlead.dev/fairlead/internal/announce/bgp"
+	"fairlead.dev/fairlead/internal/announce/layer2"
+	"fairlead.dev/fairlead/internal/announce/relay"
 )
 
 // host is a Coordinator's only access to the kernel and the network. linuxHost implements it.
