@@ -148,6 +148,18 @@ linters:
           deny:
             - pkg: fairlead.dev/fairlead/internal
             - pkg: sigs.k8s.io/controller-runtime
+        apiproxy:
+          files:
+            - "${base-path}/internal/apiproxy/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model
+            - fairlead.dev/fairlead/internal/dataplane
+            - fairlead.dev/fairlead/internal/proxy/
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
+            - pkg: sigs.k8s.io/controller-runtime
         agent:
           files:
             - "${base-path}/internal/agent/**"

@@ -11,7 +11,7 @@ flags=(-vet=off -timeout 45m) # make check runs vet.
 # These packages start API servers. The slowest come first.
 integration_packages=(
   ./test/integration ./internal/agent ./internal/cli ./test/schema ./provider/providertest
-  ./internal/app ./internal/proxy/apiproxy ./test/framework/fleet ./test/framework/testkit
+  ./internal/app ./internal/apiproxy ./test/framework/fleet ./test/framework/testkit
 )
 # This package runs one scenario through the manager, an agent and a proxy.
 scenario_package=./test/smoke

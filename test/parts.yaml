@@ -460,7 +460,7 @@ long:
   sharesMachine: true
   needs: [cluster-images, bootstrap, named, conntrack]
   packages: [test/bootstrap]
-  covers: [bootstrap, internal/proxy/apiproxy, examples/bootstrap]
+  covers: [bootstrap, internal/apiproxy, examples/bootstrap]
 - name: bootstrap-clouds
   about: fairlead-bootstrap against cloud emulators
   sharesMachine: true

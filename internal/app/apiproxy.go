@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/apiproxy"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/capi/endpoint"
-	"fairlead.dev/fairlead/internal/proxy/apiproxy"
 	"k8s.io/client-go/rest"
 )
 
