@@ -294,8 +294,8 @@ linters:
             - "!${base-path}/internal/app/**"
             - "!${base-path}/internal/dataplane/layer7/layer7test/**"
           deny:
-            - pkg: fairlead.dev/fairlead/internal/dataplane/builtin
-            - pkg: fairlead.dev/fairlead/internal/dataplane/nftables
+            - pkg: fairlead.dev/fairlead/internal/dataplane/layer4/builtin
+            - pkg: fairlead.dev/fairlead/internal/dataplane/layer4/nftables$
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/builtin
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/envoy
             - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/nginx

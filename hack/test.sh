@@ -99,7 +99,7 @@ race_sample() {
 
 # In these two, fewer tests run at once than usual, because each needs several times the CPU time.
 race_unit() {
-  race internal/dataplane/nftables
+  race internal/dataplane/layer4/nftables
   prepare build kube
   CGO_ENABLED=1 unit -race -count=1 -p 2 -parallel 4 -run "$RUN"
 }

@@ -27,16 +27,16 @@ e2e:
   needs: [nft, conntrack, ethtool, ip]
   packages:
   - internal/app
-  - internal/dataplane/builtin
+  - internal/dataplane/layer4/builtin
   - internal/dataplane/dataplanetest
-  - internal/dataplane/direct
+  - internal/dataplane/layer4/nftables/direct
   - internal/dataplane/host/ebpf
   - internal/dataplane/host/feature
   - internal/dataplane/host/hostaddr
   - internal/dataplane/host/hostports
   - internal/dataplane/host/returnpath
   - internal/dataplane/netfilter/nl
-  - internal/dataplane/nftables
+  - internal/dataplane/layer4/nftables
   - internal/announce/relay
   - internal/tunnel/server
   - test/framework/netns
@@ -87,7 +87,7 @@ long:
   estimatedMinutes: 20
   needs: [build, kube, nft, envoy]
   packages: [test/faults]
-  covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/nftables, internal/dataplane/builtin, internal/dataplane/health,
+  covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/layer4/nftables, internal/dataplane/layer4/builtin, internal/dataplane/health,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: soak
   about: The rounds in which the soak test has found faults
@@ -107,13 +107,13 @@ long:
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
   packages: [test/announce]
-  covers: [internal/announce, internal/proxy/monitor, internal/dataplane/direct, internal/dataplane/host/returnpath,
+  covers: [internal/announce, internal/proxy/monitor, internal/dataplane/layer4/nftables/direct, internal/dataplane/host/returnpath,
     internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
   about: Clients and Services that use up connections, source ports and kernel memory
   needs: [nft, conntrack, ip]
-  packages: [internal/dataplane/builtin, internal/dataplane/direct, internal/dataplane/nftables]
-  covers: [internal/dataplane/builtin, internal/dataplane/direct, internal/dataplane/nftables, internal/dataplane/fairshare,
+  packages: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables]
+  covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables, internal/dataplane/fairshare,
     internal/dataplane/socketmem]
 - name: http
   about: HTTP timeouts
@@ -140,7 +140,7 @@ long:
   estimatedMinutes: 25
   needs: [build, kube, kernel]
   packages: [test/kernel]
-  covers: [internal/dataplane/nftables, internal/dataplane/direct, internal/dataplane/netfilter, internal/dataplane/host]
+  covers: [internal/dataplane/layer4/nftables, internal/dataplane/layer4/nftables/direct, internal/dataplane/netfilter, internal/dataplane/host]
 - name: cgroup-v2
   about: Stalled transfers under cgroup v2, which charges Envoy for its sockets, in QEMU
   estimatedMinutes: 20
@@ -243,7 +243,7 @@ long:
   needs: [build, kube, nft, envoy]
   packages: [test/upgrade]
   covers: &upgrade [api, cmd/fairlead, config/crd, internal/agent, internal/manager, internal/model, internal/kube, internal/proxy, internal/announce,
-    internal/dataplane/nftables, internal/dataplane/layer7, internal/util/version]
+    internal/dataplane/layer4/nftables, internal/dataplane/layer7, internal/util/version]
 - name: next-version
   about: Every order of upgrading to a synthetic next version, and of rolling back
   needs: [build, kube, nft, envoy]
@@ -276,7 +276,7 @@ long:
   needs: [build, kube, nft, conntrack, ip]
   packages: [test/announce]
   tests: ClientsLeaveFailedAPIServer|EndpointCommandsKeepClusterReachable
-  covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/nftables]
+  covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/layer4/nftables]
 - name: endpoint
   about: A kubeadm cluster behind "endpoint create", and a takeover from keepalived and, if it is on PATH, kube-vip
   estimatedMinutes: 15
@@ -323,7 +323,7 @@ long:
   sharesMachine: true
   needs: [cluster-images, conntrack, curl]
   packages: [test/cluster]
-  covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/hybrid, internal/dataplane/proxyproto,
+  covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/layer4/hybrid, internal/dataplane/proxyproto,
     internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
@@ -472,7 +472,7 @@ long:
   about: The packages with the most concurrency under the race detector
   function: race_sample
   estimatedMinutes: 3
-  covers: [internal/model/lb, internal/dataplane/health, internal/dataplane/builtin, test/framework/traffic]
+  covers: [internal/model/lb, internal/dataplane/health, internal/dataplane/layer4/builtin, test/framework/traffic]
 - name: race-unit
   about: The unit tests and nftables under the race detector
   function: race_unit

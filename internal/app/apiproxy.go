@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/apiproxy"
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/health"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/capi/endpoint"
 	"k8s.io/client-go/rest"

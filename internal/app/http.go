@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"

@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/dataplane/hybrid"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/hybrid"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"github.com/prometheus/client_golang/prometheus"
 )

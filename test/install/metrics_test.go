@@ -13,10 +13,10 @@ import (
 
 	"fairlead.dev/fairlead/internal/announce"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/health"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/dataplane/resolve"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyhealth"

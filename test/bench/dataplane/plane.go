@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"

@@ -22,10 +22,10 @@ import (
 	"time"
 
 	layer4 "fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 

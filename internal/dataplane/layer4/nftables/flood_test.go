@@ -23,7 +23,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/direct"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/direct"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 

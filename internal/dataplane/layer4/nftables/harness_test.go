@@ -22,7 +22,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/nftgolden"

@@ -20,7 +20,7 @@ var capabilities = map[string]uintptr{"NET_ADMIN": unix.CAP_NET_ADMIN, "NET_RAW"
 // grantedCapabilities returns the capabilities that a file in config/ grants to the proxy.
 func grantedCapabilities(t *testing.T, file, pattern string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../../config", file))
+	text, err := os.ReadFile(filepath.Join("../../../../config", file))
 	if err != nil {
 		t.Fatal(err)
 	}

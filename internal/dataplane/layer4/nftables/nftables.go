@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/direct"
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/direct"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/direct"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/direct"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/nftables"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
 )
