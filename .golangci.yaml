@@ -94,6 +94,7 @@ linters:
         dataplane:
           files:
             - "${base-path}/internal/dataplane/**"
+            - "!${base-path}/internal/dataplane/dataplanetest/**"
           list-mode: lax
           allow:
             - fairlead.dev/fairlead/internal/util
@@ -254,6 +255,8 @@ linters:
         without-kubernetes:
           files:
             - "${base-path}/internal/dataplane/**"
+            - "${base-path}/internal/proxy/health/**"
+            - "${base-path}/internal/proxy/resolve/**"
             - "${base-path}/internal/tunnel/*.go"
             - "${base-path}/internal/tunnel/connector/**"
             - "${base-path}/internal/tunnel/ping/**"

@@ -87,7 +87,7 @@ long:
   estimatedMinutes: 20
   needs: [build, kube, nft, envoy]
   packages: [test/faults]
-  covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/layer4/nftables, internal/dataplane/layer4/builtin, internal/dataplane/health,
+  covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/layer4/nftables, internal/dataplane/layer4/builtin,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: soak
   about: The rounds in which the soak test has found faults
@@ -113,7 +113,7 @@ long:
   about: Clients and Services that use up connections, source ports and kernel memory
   needs: [nft, conntrack, ip]
   packages: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables]
-  covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables, internal/dataplane/fairshare,
+  covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables, internal/dataplane/fairshare,
     internal/dataplane/socketmem]
 - name: http
   about: HTTP timeouts
@@ -276,7 +276,7 @@ long:
   needs: [build, kube, nft, conntrack, ip]
   packages: [test/announce]
   tests: ClientsLeaveFailedAPIServer|EndpointCommandsKeepClusterReachable
-  covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/dataplane/health, internal/dataplane/layer4/nftables]
+  covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/proxy/health, internal/dataplane/layer4/nftables]
 - name: endpoint
   about: A kubeadm cluster behind "endpoint create", and a takeover from keepalived and, if it is on PATH, kube-vip
   estimatedMinutes: 15
@@ -324,7 +324,7 @@ long:
   needs: [cluster-images, conntrack, curl]
   packages: [test/cluster]
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/layer4/hybrid, internal/dataplane/proxyproto,
-    internal/dataplane/resolve, internal/cli, internal/model/diagnostic]
+    internal/proxy/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
   sharesMachine: true
@@ -354,7 +354,7 @@ long:
   needs: [cluster-images, services-suite, dnsmasq]
   packages: [test/cluster]
   tests: UpstreamLoadBalancers
-  covers: [internal/agent/source/service, internal/dataplane/health, hack/thirdparty/services]
+  covers: [internal/agent/source/service, internal/proxy/health, hack/thirdparty/services]
 - name: cilium
   about: Cilium, with and without kube-proxy
   needs: [cluster-images, cilium, curl]
@@ -472,7 +472,7 @@ long:
   about: The packages with the most concurrency under the race detector
   function: race_sample
   estimatedMinutes: 3
-  covers: [internal/model/lb, internal/dataplane/health, internal/dataplane/layer4/builtin, test/framework/traffic]
+  covers: [internal/model/lb, internal/proxy/health, internal/dataplane/layer4/builtin, test/framework/traffic]
 - name: race-unit
   about: The unit tests and nftables under the race detector
   function: race_unit

@@ -21,9 +21,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/util/wake"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/client-go/rest"

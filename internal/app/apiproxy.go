@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/apiproxy"
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/capi/endpoint"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"k8s.io/client-go/rest"
 )
 

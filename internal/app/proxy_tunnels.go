@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/tunnels"
 	tunnelserver "fairlead.dev/fairlead/internal/tunnel/server"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/health"
 )
 
 const (

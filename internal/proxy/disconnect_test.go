@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

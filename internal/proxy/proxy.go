@@ -12,10 +12,10 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/control"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
 	"fairlead.dev/fairlead/internal/proxy/report"

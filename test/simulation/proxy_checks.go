@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 

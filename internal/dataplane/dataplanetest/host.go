@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
 

@@ -12,9 +12,9 @@ import (
 	"runtime/pprof"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/health"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
+	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/connector"
 	"fairlead.dev/fairlead/internal/tunnel/server"
