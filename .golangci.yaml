@@ -228,7 +228,7 @@ linters:
             - "${base-path}/cmd/fairlead/**"
             - "${base-path}/cmd/kubectl-fairlead/**"
             - "${base-path}/internal/**"
-            - "${base-path}/provider/**"
+            - "${base-path}/sdk/**"
             - "!${base-path}/internal/dataplane/dataplanetest/**"
           deny:
             - pkg: fairlead.dev/fairlead/test
@@ -243,7 +243,7 @@ linters:
             - "${base-path}/api/fairlead/**"
             - "${base-path}/api/gateway/**"
             - "${base-path}/api/infrastructure/**"
-            - "${base-path}/provider/contract/**"
+            - "${base-path}/sdk/contract/**"
           allow: [$gostd, k8s.io/apimachinery, fairlead.dev/fairlead/api]
         # The data planes' model depends on the standard library only.
         lb:
@@ -317,7 +317,7 @@ linters:
         # Providers do not link Fairlead's components.
         sdk:
           files:
-            - "${base-path}/provider/**"
+            - "${base-path}/sdk/**"
           deny:
             - pkg: fairlead.dev/fairlead/internal/app
             - pkg: fairlead.dev/fairlead/internal/manager

@@ -436,25 +436,25 @@ long:
   needs: [cluster-images, kube, capi, capa, aws-provider, moto, conntrack]
   packages: [test/capi]
   tests: ClusterOnAWS
-  covers: [internal/manager/controller/capi, provider, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]
+  covers: [internal/manager/controller/capi, sdk, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]
 - name: providers
   about: The provider SDK, also over its webhook, and the example providers
   sharesMachine: true
   needs: [build, kube]
-  packages: [test/providers, provider/providertest]
-  covers: [provider, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
+  packages: [test/providers, sdk/providertest]
+  covers: [sdk, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
 - name: haproxy
   about: The HAProxy provider, also on two hosts
   sharesMachine: true
   needs: [build, kube, haproxy]
   packages: [providers/haproxy/test]
-  covers: [provider, providers/haproxy]
+  covers: [sdk, providers/haproxy]
 - name: aws
   about: The AWS provider against an emulator
   sharesMachine: true
   needs: [build, kube, aws-provider, moto, helm]
   packages: [providers/aws/test]
-  covers: [provider, providers/aws, charts/fairlead-aws]
+  covers: [sdk, providers/aws, charts/fairlead-aws]
 - name: bootstrap
   about: fairlead-bootstrap on real nodes
   sharesMachine: true

@@ -71,7 +71,7 @@ func generate(tmp string) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	packages = append(packages, "provider/contract/doc.go", "examples/foo-provider/api/doc.go",
+	packages = append(packages, "sdk/contract/doc.go", "examples/foo-provider/api/doc.go",
 		"examples/fks-provider/api/infrastructure/doc.go", "examples/fks-provider/api/controlplane/doc.go", "providers/aws/api/doc.go",
 		"providers/haproxy/api/doc.go")
 	for _, doc := range packages {

@@ -38,7 +38,7 @@ func reasonFiles() []string {
 		"internal/agent/routing/backend.go",
 		"internal/model/capi/endpoint/decide.go",
 		"internal/model/targetstate/decide.go",
-		"provider/contract/conditions.go",
+		"sdk/contract/conditions.go",
 	}
 }
 

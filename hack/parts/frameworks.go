@@ -59,7 +59,7 @@ func importedFrameworks(repository fs.FS, dir string, withTests bool) (imported 
 }
 
 // isFramework reports whether a package of this repository exists only for tests, such as test/framework/lan or
-// provider/providertest.
+// sdk/providertest.
 func isFramework(dir string) bool {
 	return strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
 }

@@ -38,7 +38,7 @@ func goFiles(t *testing.T, dirs ...string) (files []string) {
 	return files
 }
 
-var productDirs = []string{"api", "bootstrap", "cmd", "config", "internal", "provider", "providers"}
+var productDirs = []string{"api", "bootstrap", "cmd", "config", "internal", "providers", "sdk"}
 
 func TestEveryTaggedTestIsInAPart(t *testing.T) {
 	listed := map[string][]string{}

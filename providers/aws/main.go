@@ -13,9 +13,9 @@ import (
 	"os"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
 	"fairlead.dev/fairlead/providers/aws/elb"
+	"fairlead.dev/fairlead/sdk/provider"
 	awsconfig "github.com/aws/aws-sdk-go-v2/config"
 	"github.com/go-logr/logr"
 	"k8s.io/apimachinery/pkg/runtime"

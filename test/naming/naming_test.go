@@ -129,7 +129,7 @@ func usedKeys(t *testing.T) map[string]string {
 			}
 		}
 	}
-	collect(regexp.MustCompile(`"`+keyPattern+`"`), sources(t, ".go", "api", "bootstrap", "cmd", "internal", "provider", "providers"))
+	collect(regexp.MustCompile(`"`+keyPattern+`"`), sources(t, ".go", "api", "bootstrap", "cmd", "internal", "providers", "sdk"))
 	collect(regexp.MustCompile(keyPattern), sources(t, ".yaml", "charts", "config"))
 	return keys
 }

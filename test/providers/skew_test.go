@@ -12,7 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"

@@ -8,7 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/fks-provider/api/infrastructure"
 	"fairlead.dev/fairlead/examples/fks-provider/cloud"
-	"fairlead.dev/fairlead/provider/managed"
+	"fairlead.dev/fairlead/sdk/managed"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"

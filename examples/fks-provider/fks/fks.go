@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/examples/fks-provider/api/controlplane"
 	"fairlead.dev/fairlead/examples/fks-provider/api/infrastructure"
 	"fairlead.dev/fairlead/examples/fks-provider/cloud"
-	"fairlead.dev/fairlead/provider/managed"
+	"fairlead.dev/fairlead/sdk/managed"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"

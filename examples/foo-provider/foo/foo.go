@@ -12,7 +12,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // Settle is how long the Foo cloud may send new connections to a target after reporting it as

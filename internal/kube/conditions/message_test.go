@@ -50,7 +50,7 @@ func TestOnlyThisPackageWritesConditions(t *testing.T) {
 		}
 		return err
 	}
-	for _, root := range []string{"cmd", "internal", "provider", "providers"} {
+	for _, root := range []string{"cmd", "internal", "providers", "sdk"} {
 		if err := fs.WalkDir(repository, root, check); err != nil {
 			t.Fatal(err)
 		}

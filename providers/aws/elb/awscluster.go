@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/sdk/provider"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
 	"fairlead.dev/fairlead/providers/aws/internal/awserr"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	elbv1 "github.com/aws/aws-sdk-go-v2/service/elasticloadbalancing"
 	"github.com/aws/aws-sdk-go-v2/service/elasticloadbalancing/types"

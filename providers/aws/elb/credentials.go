@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/credentials"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/contract"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/sdk/contract"
+	"fairlead.dev/fairlead/sdk/provider"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"

@@ -1,8 +1,8 @@
 package elb
 
 import (
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/internal/awserr"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // explain rewrites an AWS error for the object's status, and makes it terminal if the user has to act.

@@ -11,9 +11,9 @@ import (
 	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
 	"fairlead.dev/fairlead/providers/aws/internal/awserr"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	elbv2 "github.com/aws/aws-sdk-go-v2/service/elasticloadbalancingv2"
 	"github.com/aws/aws-sdk-go-v2/service/elasticloadbalancingv2/types"

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"k8s.io/apimachinery/pkg/api/meta"

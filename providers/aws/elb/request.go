@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/contract"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/sdk/contract"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	elbv1 "github.com/aws/aws-sdk-go-v2/service/elasticloadbalancing"

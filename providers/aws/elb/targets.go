@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // pool is a set of registered targets: a target group, or a whole Classic Load Balancer.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 func TestUnhealthyTargetHasAWSDescription(t *testing.T) {

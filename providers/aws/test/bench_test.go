@@ -11,8 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/sdk/provider"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"

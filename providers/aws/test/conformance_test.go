@@ -10,9 +10,9 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/providertest"
 	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/sdk/provider"
+	"fairlead.dev/fairlead/sdk/providertest"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"sigs.k8s.io/yaml"

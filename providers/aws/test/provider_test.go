@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/contract"
 	"fairlead.dev/fairlead/providers/aws/api"
 	"fairlead.dev/fairlead/providers/aws/elb"
+	"fairlead.dev/fairlead/sdk/contract"
+	"fairlead.dev/fairlead/sdk/provider"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"

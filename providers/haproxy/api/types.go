@@ -1,7 +1,7 @@
 package api
 
 import (
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"

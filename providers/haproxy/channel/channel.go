@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/webhook"
 	"fairlead.dev/fairlead/providers/haproxy/api"
+	"fairlead.dev/fairlead/sdk/provider"
+	"fairlead.dev/fairlead/sdk/webhook"
 )
 
 // The keys of a Secret with credentials, and the files of a directory with credentials.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // memberTimeout is shorter than provider.DefaultTimeout, so that a host that hangs does not fail the whole call.

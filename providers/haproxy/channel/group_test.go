@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // fakeHost reports fixed targets. err fails all calls, and rejection only Ensure.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // maxServers limits the ports times the targets of one load balancer. Each server has its own health

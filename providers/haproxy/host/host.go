@@ -26,7 +26,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 

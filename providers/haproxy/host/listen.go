@@ -8,7 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 // maxFallbackAttempts limits the search of Options.FallbackAddresses.

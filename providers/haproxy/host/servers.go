@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/sdk/provider"
 )
 
 func (r row) isDown() bool { return strings.HasPrefix(r.status, "DOWN") }

@@ -16,10 +16,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/provider"
-	"fairlead.dev/fairlead/provider/contract"
 	"fairlead.dev/fairlead/providers/haproxy/api"
 	"fairlead.dev/fairlead/providers/haproxy/channel"
+	"fairlead.dev/fairlead/sdk/contract"
+	"fairlead.dev/fairlead/sdk/provider"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/poll"

@@ -12,8 +12,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/provider/contract"
 	"fairlead.dev/fairlead/providers/haproxy/api"
+	"fairlead.dev/fairlead/sdk/contract"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/api/meta"

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/model/targetstate"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 )
 
 // targetObserver reads the state of a LoadBalancer's targets from the status of the provider's

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/backend"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 	"fairlead.dev/fairlead/internal/model/translate"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/translate"
-	"fairlead.dev/fairlead/provider/contract"
+	"fairlead.dev/fairlead/sdk/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/controller-runtime/pkg/client"

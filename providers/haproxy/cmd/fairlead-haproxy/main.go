@@ -13,10 +13,10 @@ import (
 	"os"
 	"time"
 
-	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/providers/haproxy/api"
 	"fairlead.dev/fairlead/providers/haproxy/channel"
 	"fairlead.dev/fairlead/providers/haproxy/host"
+	"fairlead.dev/fairlead/sdk/provider"
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/runtime"
