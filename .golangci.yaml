@@ -94,7 +94,6 @@ linters:
         dataplane:
           files:
             - "${base-path}/internal/dataplane/**"
-            - "!${base-path}/internal/dataplane/dataplanetest/**"
           list-mode: lax
           allow:
             - fairlead.dev/fairlead/internal/util
@@ -229,12 +228,10 @@ linters:
             - "${base-path}/cmd/kubectl-fairlead/**"
             - "${base-path}/internal/**"
             - "${base-path}/sdk/**"
-            - "!${base-path}/internal/dataplane/dataplanetest/**"
           deny:
             - pkg: fairlead.dev/fairlead/test
             - pkg: fairlead.dev/fairlead/examples
             - pkg: fairlead.dev/fairlead/cmd/fairlead-demo/demo
-            - pkg: fairlead.dev/fairlead/internal/dataplane/dataplanetest
         # Any client can import the API types.
         api:
           files:

@@ -28,7 +28,7 @@ e2e:
   packages:
   - internal/app
   - internal/dataplane/layer4/builtin
-  - internal/dataplane/dataplanetest
+  - test/framework/dataplanetest
   - internal/dataplane/layer4/nftables/direct
   - internal/dataplane/host/ebpf
   - internal/dataplane/host/feature

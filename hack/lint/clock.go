@@ -18,9 +18,9 @@ import (
 // measure durations with time.Time, which is monotonic, and must not compare timestamps in API
 // objects with the local clock.
 
-// exempt lists the folders that may use the wall clock, because they only display times or support
-// tests. To exempt a single line, end it with "//wallclock:" and a reason.
-var exempt = []string{"internal/cli", "internal/dataplane/dataplanetest"}
+// exempt lists the folders that may use the wall clock, because they only display times. To exempt
+// a single line, end it with "//wallclock:" and a reason.
+var exempt = []string{"internal/cli"}
 
 // timestampFields are API fields that are set from another machine's clock.
 var timestampFields = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}

@@ -31,7 +31,7 @@ func TestOldestKernel(t *testing.T) {
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 
 	t.Run("conformance", func(t *testing.T) {
-		suite := buildSuite(t, "internal/dataplane/dataplanetest")
+		suite := buildSuite(t, "test/framework/dataplanetest")
 		// The guest's clock advances by 1 ns per instruction, so the suite's request rates and timeouts
 		// hold however slow the emulation is. The guest of "nodes" must keep the same time as its hub.
 		runInGuest(t, suite, "TestDataplanes/nftables", machine{qemuFlags: []string{"-icount", "shift=0"}})

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/test/framework/dataplanetest"
 )
 
 const vip6 = "[2001:db8::1]:80"

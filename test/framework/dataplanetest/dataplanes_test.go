@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/hybrid"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables"
+	"fairlead.dev/fairlead/test/framework/dataplanetest"
 )
 
 var update = flag.Bool("update", false, "regenerate the feature table from the test results")

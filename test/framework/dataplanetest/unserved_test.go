@@ -5,7 +5,7 @@ package dataplanetest_test
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/dataplanetest"
+	"fairlead.dev/fairlead/test/framework/dataplanetest"
 )
 
 func TestHostPortsStayPrivate(t *testing.T) {
