@@ -54,5 +54,5 @@ soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","da
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
-upgrade: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:45:26Z","seconds":366,"lastFailure":"2027-01-05T18:44:33Z"}
+upgrade: {"commit":"cd477ecf0cc166d98a5524f08387aa83f419ba7e","result":"passed","date":"2027-01-08T17:04:17Z","seconds":315,"lastFailure":"2027-01-05T18:44:33Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
