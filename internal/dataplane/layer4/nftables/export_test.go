@@ -43,3 +43,13 @@ func (d *Dataplane) StartSYNProxy(ports ...lb.Socket) error {
 
 // BuildSYN returns an IP packet with a TCP SYN.
 func BuildSYN(from, to netip.AddrPort) []byte { return segment.Build(from, to, nft.SYN, 0) }
+
+// OnFlood calls hook whenever the limiter is about to protect a flooded port. Call it before Apply.
+func (d *Dataplane) OnFlood(hook func()) {
+	proxy := d.limiter.flood.proxy
+	serves := proxy.serves
+	proxy.serves = func(at lb.Socket) bool {
+		defer hook()
+		return serves(at)
+	}
+}

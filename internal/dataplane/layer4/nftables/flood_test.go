@@ -353,3 +353,26 @@ func TestConnectionRefusedByICMPDoesNotDelayProxyDrain(t *testing.T) {
 		t.Errorf("CountConnections() = %d, %v, want only the established connection", open, err)
 	}
 }
+
+func TestPurgeDuringFloodLeavesNoTable(t *testing.T) {
+	w, _ := newFloodEnv(t)
+	floodFound := make(chan struct{})
+	w.dp.OnFlood(sync.OnceFunc(func() {
+		close(floodFound)
+		time.Sleep(300 * time.Millisecond) // A Purge that does not wait for the limiter ends meanwhile.
+	}))
+	w.apply(floodConfig(vip))
+	w.newFlooder(vip).start()
+
+	select {
+	case <-floodFound:
+	case <-w.ctx.Done():
+		t.Fatal("the limiter did not find the flood")
+	}
+	if err := errors.Join(w.dp.Purge(), w.dp.Close(w.ctx)); err != nil {
+		t.Fatal(err)
+	}
+	if tables := w.run(w.host, "nft", "list", "tables"); tables != "" {
+		t.Errorf("Purge left tables:\n%s", tables)
+	}
+}

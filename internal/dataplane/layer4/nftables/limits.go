@@ -10,6 +10,7 @@ import (
 	"math"
 	"net/netip"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,6 +53,10 @@ type limiter struct {
 	counts, evictions *nl.Conn
 	// conntrackMax is Options.ConntrackMax.
 	conntrackMax int
+
+	// stepMu is held during each step, so that Purge can wait for its end. A step that has found a flood
+	// would otherwise create the table of the SYN proxy again. It is taken before Dataplane.mu.
+	stepMu sync.Mutex
 
 	// lastUsage and sourcePorts hold the last results. sourcePorts is never nil.
 	lastUsage   atomic.Pointer[map[lb.TenantID]dataplane.Usage]
@@ -213,6 +218,9 @@ func (l *limiter) run(done <-chan struct{}) {
 // step runs one periodic round of the limiter. It reads the size of the conntrack table, and then updates the SYN
 // flood protection and the connection limits.
 func (l *limiter) step() error {
+	l.stepMu.Lock()
+	defer l.stepMu.Unlock()
+
 	config := l.table.config()
 	if config == nil {
 		return nil

@@ -149,6 +149,8 @@ func (d *Dataplane) Close(context.Context) error {
 // Purge deletes the tables and the addresses that the data plane added to the host. This breaks open
 // connections.
 func (d *Dataplane) Purge() error {
+	d.limiter.stepMu.Lock()
+	defer d.limiter.stepMu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -169,7 +171,9 @@ func (d *Dataplane) Purge() error {
 	if err := d.direct.Purge(); err != nil {
 		return err
 	}
+	// Without a configuration, neither the limiter nor the drift check writes a table.
 	d.model.config = nil
+	d.repairErr = nil
 	d.started = false
 	return d.addresses.removeAll()
 }
