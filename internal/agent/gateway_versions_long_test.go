@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 	"sigs.k8s.io/gateway-api/pkg/consts"
 )
 
@@ -86,4 +89,30 @@ func TestNewestGatewayAPI(t *testing.T) {
 	internal := w.add("v1", "Gateway", w.namespace, "internal", `{gatewayClassName: fairlead,
 		addresses: [{routability: Cluster}], listeners: [{name: http, protocol: HTTP, port: 80}]}`)
 	w.waitForStatus(internal, "Accepted", "False", "Invalid")
+}
+
+// For about a second after a CRD has changed, open watches still deliver objects without its new fields.
+func TestFieldSetRightAfterCRDUpgradeIsNotIgnored(t *testing.T) {
+	w := newReleaseEnv(t, consts.BundleVersion, "standard")
+	route := w.add("v1", "HTTPRoute", w.namespace, "cart", routeToWeb)
+
+	for _, o := range []*unstructured.Unstructured{route, w.gateway} {
+		w.waitForStatus(o, "Accepted", "True", "Accepted")
+	}
+	for _, o := range []*unstructured.Unstructured{route, w.gateway} {
+		crd := &unstructured.Unstructured{}
+		crd.SetGroupVersionKind(gatewayapi.CRDKind())
+		crd.SetName(strings.ToLower(o.GetKind()) + "s." + gwv1.GroupName)
+		const addField = `[{"op": "add", "value": {"type": "string"},
+			"path": "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/allowedClients"}]`
+		w.must(w.tenant.api.Patch(t.Context(), crd, client.RawPatch(types.JSONPatchType, []byte(addField))))
+
+		restrict := client.RawPatch(types.MergePatchType, []byte(`{"spec": {"allowedClients": "staff"}}`))
+		w.eventually("the new field to be stored", func(ctx context.Context) error {
+			return w.tenant.api.Patch(ctx, o, restrict, client.FieldValidation("Strict"))
+		})
+		w.waitFor(w.tenant, o, o.GetKind()+" to be refused", func() bool {
+			return strings.Contains(fmt.Sprint(o.Object["status"]), "the field spec.allowedClients of "+o.GetKind())
+		})
+	}
 }

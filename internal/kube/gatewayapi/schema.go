@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/gateway-api/pkg/consts"
 )
@@ -24,6 +25,9 @@ func CRDKind() schema.GroupVersionKind {
 // definition is the part of a CRD that Fairlead needs.
 type definition struct {
 	resourceVersion, release string
+	// uid and generation identify the CRD's spec.
+	uid        types.UID
+	generation int64
 	// schema is that of the API version that clients use, or nil if they can use none.
 	schema *fieldSchema
 }
@@ -61,6 +65,8 @@ func readDefinition(ctx context.Context, cluster client.Reader, k kind, known *d
 	}
 	return &definition{
 		resourceVersion: crd.GetResourceVersion(),
+		uid:             crd.GetUID(),
+		generation:      crd.GetGeneration(),
 		release:         crd.GetAnnotations()[consts.BundleVersionAnnotation],
 		schema:          served,
 	}, nil
@@ -98,6 +104,15 @@ func servedSchema(crd *unstructured.Unstructured, k kind) (*fieldSchema, error) 
 func (i Installation) Serves(kind string) bool {
 	d := i.definitions[kind]
 	return d != nil && d.schema != nil
+}
+
+// SchemaChanged reports whether a kind has a CRD whose spec is not the one in previous.
+func (i Installation) SchemaChanged(kind string, previous Installation) bool {
+	now, before := i.definitions[kind], previous.definitions[kind]
+	if now == nil {
+		return false
+	}
+	return before == nil || now.uid != before.uid || now.generation != before.generation
 }
 
 // Prunes reports whether the API server serves a kind, but drops the field at path.

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -39,10 +40,8 @@ const (
 )
 
 const (
-	// discoveryInterval is the time between checks for CRDs that are not installed.
+	// discoveryInterval is the time between checks for new, changed and deleted CRDs.
 	discoveryInterval = 5 * time.Second
-	// schemaInterval is the time between checks for changed CRDs, once all are installed.
-	schemaInterval = time.Minute
 	// cacheTimeout limits the wait for the objects of a kind, whose CRD may be deleted meanwhile.
 	cacheTimeout = time.Minute
 )
@@ -91,6 +90,18 @@ func hasKind(kinds []Kind, name string) bool {
 type installation struct {
 	crds  gatewayapi.Installation
 	kinds []Kind
+	// changed holds the cached kinds whose CRD the last check found changed.
+	changed []Kind
+}
+
+// checkCached returns an error if the cluster has Gateways, and the CRD of a kind that is not cached.
+func (i *installation) checkCached() error {
+	for _, kind := range Kinds() {
+		if i.crds.Serves(kindGateway) && i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
+			return fmt.Errorf("%s has a CRD, but cannot be listed yet", kind.Name)
+		}
+	}
+	return nil
 }
 
 // unsupportedVersion returns a problem with the first of the messages, or nil.
@@ -102,8 +113,7 @@ func unsupportedVersion(messages []string) *diagnostic.Problem {
 }
 
 // discover polls for the installation, upgrade and removal of the Gateway API CRDs until ctx is done, so that
-// the agent starts and stops watching their kinds without a restart. It polls less often once all are
-// installed.
+// the agent starts and stops watching their kinds without a restart.
 func (s *source) discover(ctx context.Context, c cache.Cache) {
 	var current installation
 	for {
@@ -113,14 +123,10 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 			s.Watches.RecordFailure(kindGateway)
 		}
 
-		interval := discoveryInterval
-		if err == nil && len(current.kinds) == len(Kinds()) && len(current.crds.Problems) == 0 {
-			interval = schemaInterval
-		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(interval):
+		case <-time.After(discoveryInterval):
 		}
 	}
 }
@@ -129,18 +135,22 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 // in current and s.installed. While only some of the installed kinds are cached, passes stop and the hub keeps its
 // configuration, so that no route is served without its policies.
 func (s *source) refresh(ctx context.Context, c cache.Cache, current *installation) error {
-	added, err := s.watchNewKinds(ctx, c, current.kinds)
-	current.kinds = slices.Concat(current.kinds, added)
-	if len(current.kinds) > 0 {
-		err = errors.Join(err, s.readCRDs(ctx, current))
+	if err := s.discardChangedKinds(ctx, c, current); err != nil {
+		return err
 	}
 
-	lacksPolicies := hasKind(current.kinds, kindGateway) && current.crds.Serves(kindTLSPolicy) && !hasKind(current.kinds, kindTLSPolicy)
-	if lacksPolicies {
-		err = errors.Join(err, errors.New("BackendTLSPolicies have a CRD, but cannot be listed yet"))
+	// The CRDs are read before the objects, so that the next check notices any change in between.
+	found, err := s.findNewKinds(ctx, current.kinds)
+	if len(current.kinds)+len(found) > 0 || current.crds.Serves(kindGateway) {
+		err = errors.Join(err, s.readCRDs(ctx, current))
 	}
-	if err != nil {
-		if lacksPolicies || len(added) > 0 {
+	added, watchErr := s.watchKinds(ctx, c, found)
+	err = errors.Join(err, watchErr)
+	current.kinds = slices.Concat(current.kinds, added)
+
+	uncachedErr := current.checkCached()
+	if err := errors.Join(err, uncachedErr); err != nil {
+		if uncachedErr != nil || len(added) > 0 {
 			s.installed.Store(nil)
 		}
 		return err
@@ -167,11 +177,38 @@ func (s *source) refresh(ctx context.Context, c cache.Cache, current *installati
 	return err
 }
 
-func (s *source) readCRDs(ctx context.Context, into *installation) (err error) {
+// readCRDs updates current.crds and current.changed.
+func (s *source) readCRDs(ctx context.Context, current *installation) error {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
-	into.crds, err = gatewayapi.Read(ctx, s.TenantLive, into.crds)
-	return err
+	crds, err := gatewayapi.Read(ctx, s.TenantLive, current.crds)
+	if err != nil {
+		return err
+	}
+
+	for _, kind := range current.kinds {
+		if crds.SchemaChanged(kind.Name, current.crds) {
+			current.changed = append(current.changed, kind)
+		}
+	}
+	current.crds = crds
+	return nil
+}
+
+// discardChangedKinds removes the kinds whose CRD has changed from the cache, so that they are listed again.
+//
+// The API server keeps open watches on the old schema for at least a second. An object that is written in
+// that time arrives without the new fields, which may restrict access, and no later event corrects it. The
+// kinds are discarded one check after the change, so that every API server has the new schema by then.
+func (s *source) discardChangedKinds(ctx context.Context, c cache.Cache, current *installation) error {
+	var errs []error
+	for _, kind := range current.changed {
+		s.installed.Store(nil)
+		current.kinds = slices.DeleteFunc(slices.Clone(current.kinds), func(k Kind) bool { return k.Name == kind.Name })
+		errs = append(errs, s.stopWatching(ctx, c, kind))
+	}
+	current.changed = nil
+	return errors.Join(errs...)
 }
 
 func (s *source) publish(current installation) {
@@ -190,9 +227,9 @@ func (s *source) stopWatching(ctx context.Context, c cache.Cache, kind Kind) err
 	return c.RemoveInformer(ctx, kind.object)
 }
 
-// watchNewKinds starts to watch the installed kinds that are not watched yet. It returns them, even
-// after an error.
-func (s *source) watchNewKinds(ctx context.Context, c cache.Cache, watched []Kind) (added []Kind, err error) {
+// findNewKinds returns the installed kinds that are not watched yet. After an error, it returns those that
+// it has found so far.
+func (s *source) findNewKinds(ctx context.Context, watched []Kind) (found []Kind, err error) {
 	for _, kind := range Kinds() {
 		if hasKind(watched, kind.Name) {
 			continue
@@ -201,20 +238,26 @@ func (s *source) watchNewKinds(ctx context.Context, c cache.Cache, watched []Kin
 		err := s.probe(ctx, kind)
 		switch {
 		case apierrors.IsNotFound(err) && kind.Name == kindGateway:
-			return added, nil // The other kinds are useless without Gateways.
+			return nil, nil // The other kinds are useless without Gateways.
 		case apierrors.IsNotFound(err):
-			continue
 		case err != nil:
-			return added, err
+			return found, err
+		default:
+			found = append(found, kind)
 		}
+	}
+	return found, nil
+}
 
+// watchKinds starts to watch kinds, and returns those that are cached, even after an error.
+func (s *source) watchKinds(ctx context.Context, c cache.Cache, kinds []Kind) ([]Kind, error) {
+	for i, kind := range kinds {
 		if err := s.watchKind(ctx, c, kind); err != nil {
-			return added, err
+			return kinds[:i], err
 		}
 		s.Log.Info("watching Gateway API objects", "kind", kind.Name)
-		added = append(added, kind)
 	}
-	return added, nil
+	return kinds, nil
 }
 
 // probe returns a NotFound error if the CRD of a kind is not installed.
