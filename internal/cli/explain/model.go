@@ -23,7 +23,7 @@ type routeModel struct {
 }
 
 type servedRoute struct {
-	budget.Verdict
+	budget.Result
 
 	problems []lb.Problem
 }
@@ -50,12 +50,12 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 		if class == nil || o.IsForbidden("tenants") {
 			// The delegations and the quota are unknown. The Route's conditions report their effect.
 			preview, _ := translate.PreviewRoute(r) // The status has the problems.
-			m.routes[r] = servedRoute{Verdict: budget.Verdict{Route: preview}}
+			m.routes[r] = servedRoute{Result: budget.Result{Route: preview}}
 			continue
 		}
 
 		model, problems := translate.Route(r, class, o.TenantOf(r.Namespace), func() tenancy.Delegations { return delegations })
-		m.routes[r] = servedRoute{Verdict: budget.Verdict{Route: model}, problems: problems}
+		m.routes[r] = servedRoute{Result: budget.Result{Route: model}, problems: problems}
 		key := budgetKey{namespace: r.Namespace, class: class.Name}
 		if class.Spec.Proxy != nil {
 			key = budgetKey{namespace: r.Namespace, pool: class.Spec.Proxy.Pool}
@@ -87,7 +87,7 @@ func (m *routeModel) admit(namespace string, routes []*v1alpha1.Route) {
 	}
 	admission.Decide()
 	for _, r := range routes {
-		m.routes[r] = servedRoute{Verdict: admission.Verdict(r.Name), problems: m.routes[r].problems}
+		m.routes[r] = servedRoute{Result: admission.Result(r.Name), problems: m.routes[r].problems}
 	}
 }
 

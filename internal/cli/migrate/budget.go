@@ -38,8 +38,8 @@ func (h *hostCheck) validateRoute(c *candidate, preview ingressnginx.Preview) (f
 func (h *hostCheck) checkBudget() {
 	h.admission.Decide()
 	for _, c := range h.candidates {
-		verdict := h.admission.Verdict(nameOf(c.ing))
-		cause := cmp.Or(verdict.Rejection, verdict.Warning)
+		fit := h.admission.Result(nameOf(c.ing))
+		cause := cmp.Or(fit.Rejection, fit.Warning)
 		if cause == "" {
 			continue
 		}
@@ -47,10 +47,10 @@ func (h *hostCheck) checkBudget() {
 			h.result(c, host).add(c.finding(Blocked, "With Fairlead's default budget, %s", cause))
 		}
 
-		if verdict.Route == nil {
+		if fit.Route == nil {
 			continue
 		}
-		for _, host := range verdict.Route.Hosts {
+		for _, host := range fit.Route.Hosts {
 			if lb.RefusesHost(host.Rules) {
 				h.denyHost(c, host.Name)
 			}

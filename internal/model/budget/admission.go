@@ -49,8 +49,8 @@ type Candidate struct {
 	Namespace string
 }
 
-// Verdict is the decision about a Route.
-type Verdict struct {
+// Result is the decision about a Route.
+type Result struct {
 	// Route is the variant to serve, or nil. Of a rejected Route, it has only rules that refuse requests.
 	Route *lb.Route
 	// Rejection states why the Route does not fit, and the fix. It is empty if the Route is admitted.
@@ -66,7 +66,7 @@ type entry struct {
 	variants map[string]*variant
 	// footprint is what Admission.tracker holds for the Route, or nil.
 	footprint *footprint
-	verdict   Verdict
+	result    Result
 }
 
 // Admission decides which Routes of one tenant fit in its budget on one pool of proxies. The decisions
@@ -172,15 +172,15 @@ func (a *Admission) Delete(name string) {
 	a.shared.count(old.Route, -1)
 }
 
-// Verdict returns the result of the last call to Decide for a Route. It is zero for an unknown Route.
-func (a *Admission) Verdict(name string) Verdict {
+// Result returns the result of the last call to Decide for a Route. It is zero for an unknown Route.
+func (a *Admission) Result(name string) Result {
 	if e := a.entries[name]; e != nil {
-		return e.verdict
+		return e.result
 	}
-	return Verdict{}
+	return Result{}
 }
 
-// Decide updates the verdicts. It returns the names of the Routes whose verdict has changed. A Route that
+// Decide updates the results. It returns the names of the Routes whose result has changed. A Route that
 // was set since the last call counts as admitted before.
 func (a *Admission) Decide() (changed []string) {
 	if !a.stale {
@@ -205,8 +205,8 @@ func (a *Admission) Decide() (changed []string) {
 
 	for _, e := range ordered {
 		e.footprint = d.served[e].footprint
-		if !reflect.DeepEqual(e.verdict, d.verdicts[e]) {
-			e.verdict = d.verdicts[e]
+		if !reflect.DeepEqual(e.result, d.results[e]) {
+			e.result = d.results[e]
 			changed = append(changed, e.Route.Name)
 		}
 	}
@@ -244,7 +244,7 @@ func (a *Admission) admitInOrder(d *decision, ordered []*entry) {
 		}
 		if rejection := a.admitUnlessExhausted(d, e); rejection != "" {
 			d.rejected = append(d.rejected, e)
-			d.verdicts[e] = Verdict{Rejection: rejection}
+			d.results[e] = Result{Rejection: rejection}
 		}
 	}
 }
@@ -252,7 +252,7 @@ func (a *Admission) admitInOrder(d *decision, ordered []*entry) {
 // decision is the state of one call to Decide.
 type decision struct {
 	tracker     *tracker
-	verdicts    map[*entry]Verdict
+	results     map[*entry]Result
 	wastedHosts int
 	workLeft    int64
 	// held has the bytes that the admitted Routes of each namespace have added.
@@ -270,7 +270,7 @@ type decision struct {
 func newDecision(maxWork int64) *decision {
 	return &decision{
 		tracker:   newTracker(),
-		verdicts:  map[*entry]Verdict{},
+		results:   map[*entry]Result{},
 		workLeft:  maxWork,
 		held:      map[string]int64{},
 		served:    map[*entry]placement{},
@@ -279,10 +279,10 @@ func newDecision(maxWork int64) *decision {
 	}
 }
 
-// serveAdmitted sets the verdicts of the admitted Routes.
+// serveAdmitted sets the results of the admitted Routes.
 func (d *decision) serveAdmitted() {
 	for _, e := range d.admitted {
-		d.verdicts[e] = Verdict{Route: d.served[e].route}
+		d.results[e] = Result{Route: d.served[e].route}
 	}
 }
 

@@ -75,7 +75,7 @@ func TestAdmissionLeavesMemoryForOtherNamespaces(t *testing.T) {
 		for ; ; admitted++ {
 			a.Set(route(namespace, admitted, Waiting))
 			a.Decide()
-			if a.Verdict(fmt.Sprint(namespace, admitted)).Rejection != "" {
+			if a.Result(fmt.Sprint(namespace, admitted)).Rejection != "" {
 				return a, admitted
 			}
 		}
@@ -83,7 +83,7 @@ func TestAdmissionLeavesMemoryForOtherNamespaces(t *testing.T) {
 	rejection := func(a *Admission, c Candidate) string {
 		a.Set(c)
 		a.Decide()
-		return a.Verdict(c.Route.Name).Rejection
+		return a.Result(c.Route.Name).Rejection
 	}
 
 	control, all := fill("")
@@ -95,7 +95,7 @@ func TestAdmissionLeavesMemoryForOtherNamespaces(t *testing.T) {
 	if admitted < all*3/4 || admitted > all*4/5+1 {
 		t.Errorf("one namespace got %d Routes, want four fifths of %d", admitted, all)
 	}
-	if got := a.Verdict(fmt.Sprint("noisy", admitted)).Rejection; !strings.Contains(got, "namespace noisy has used up its share") {
+	if got := a.Result(fmt.Sprint("noisy", admitted)).Rejection; !strings.Contains(got, "namespace noisy has used up its share") {
 		t.Errorf("got the rejection %q", got)
 	}
 
@@ -142,10 +142,10 @@ func TestAdmissionRejectsOnlyTheNewerRoute(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			older, newer := candidate("older", 1, c.older), candidate("newer", 2, c.newer)
 			for _, a := range []*Admission{decide(DefaultBytes, older, newer), decide(DefaultBytes, newer, older)} {
-				if got := a.Verdict("older"); got.Route != older.Route {
+				if got := a.Result("older"); got.Route != older.Route {
 					t.Errorf("the older Route is not served: %s", got.Rejection)
 				}
-				got := a.Verdict("newer").Rejection
+				got := a.Result("newer").Rejection
 				if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 					t.Errorf("got the rejection %q, want %q", got, c.want)
 				}
@@ -165,7 +165,7 @@ func TestDefaultBudgetHoldsOrdinaryIngresses(t *testing.T) {
 
 	a := decide(DefaultBytes, all...)
 	for _, c := range all {
-		if rejection := a.Verdict(c.Route.Name).Rejection; rejection != "" {
+		if rejection := a.Result(c.Route.Name).Rejection; rejection != "" {
 			t.Fatalf("%s: %s", c.Route.Name, rejection)
 		}
 	}
@@ -176,8 +176,8 @@ func TestGrowingRouteDisplacesNoOther(t *testing.T) {
 	grown.Standing = Edited
 	a := decide(1<<20, grown, candidate("newer", 2, onHost("b.test", prefixes(100))))
 
-	if a.Verdict("grown").Rejection == "" || a.Verdict("newer").Rejection != "" {
-		t.Errorf("got %+v and %+v, want only the grown Route rejected", a.Verdict("grown"), a.Verdict("newer"))
+	if a.Result("grown").Rejection == "" || a.Result("newer").Rejection != "" {
+		t.Errorf("got %+v and %+v, want only the grown Route rejected", a.Result("grown"), a.Result("newer"))
 	}
 }
 
@@ -198,7 +198,7 @@ func TestRejectedRouteFailsClosedWithinTheBudget(t *testing.T) {
 			a := decide(1<<20, older, candidate("heavy", 2, hosts))
 
 			var replacements []*lb.Rule
-			if route := a.Verdict("heavy").Route; route != nil {
+			if route := a.Result("heavy").Route; route != nil {
 				for _, host := range route.Hosts {
 					replacements = append(replacements, host.Rules...)
 				}
@@ -208,7 +208,7 @@ func TestRejectedRouteFailsClosedWithinTheBudget(t *testing.T) {
 				t.Errorf("got %d replacements, want %d denials", len(replacements), c.wantRules)
 			}
 
-			served := a.Verdict("older").Route.Hosts
+			served := a.Result("older").Route.Hosts
 			if got := lb.RefusesHost(served[0].Rules); got != c.wantOlder {
 				t.Errorf("the older wildcard refuses its requests: %t, want %t", got, c.wantOlder)
 			}
@@ -273,7 +273,7 @@ func TestEndpointsPerBackendLimitsOnlyTheLargest(t *testing.T) {
 func TestHostsPayOnceForEachCertificate(t *testing.T) {
 	const limit = 5 << 20
 	shared := subdomains(100, lb.VirtualHost{Certificate: "wildcard"})
-	if rejection := decide(limit, candidate("web", 1, shared)).Verdict("web").Rejection; rejection != "" {
+	if rejection := decide(limit, candidate("web", 1, shared)).Result("web").Rejection; rejection != "" {
 		t.Errorf("hosts with one certificate were rejected: %s", rejection)
 	}
 
@@ -281,12 +281,12 @@ func TestHostsPayOnceForEachCertificate(t *testing.T) {
 	for i := range separate {
 		separate[i].Certificate = separate[i].Name
 	}
-	if decide(limit, candidate("web", 1, separate)).Verdict("web").Rejection == "" {
+	if decide(limit, candidate("web", 1, separate)).Result("web").Rejection == "" {
 		t.Error("hosts with their own certificates were admitted")
 	}
 }
 
-func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
+func TestAdmissionDecidesAgainOnlyIfAResultCanChange(t *testing.T) {
 	route := func(name string, created int64) Candidate {
 		return candidate(name, created, onHost(name+".test", prefixes(10)))
 	}
@@ -336,7 +336,7 @@ func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
 
 			stale := a.stale
 			if got := slices.Sorted(slices.Values(a.Decide())); !slices.Equal(got, c.changed) {
-				t.Errorf("got new verdicts for %q, want %q", got, c.changed)
+				t.Errorf("got new results for %q, want %q", got, c.changed)
 			}
 			if len(c.changed) == 0 && (stale || a.tracker != before) {
 				t.Error("all Routes were computed again")
@@ -345,11 +345,11 @@ func TestAdmissionDecidesAgainOnlyIfAVerdictCanChange(t *testing.T) {
 	}
 }
 
-func TestDeletedRouteHasNoVerdict(t *testing.T) {
+func TestDeletedRouteHasNoResult(t *testing.T) {
 	a := decide(DefaultBytes, candidate("web", 1, nil))
 	a.Delete("web")
-	if got := a.Verdict("web"); got != (Verdict{}) || !a.Empty() {
-		t.Errorf("got %+v, want no verdict and no Routes", got)
+	if got := a.Result("web"); got != (Result{}) || !a.Empty() {
+		t.Errorf("got %+v, want no result and no Routes", got)
 	}
 }
 

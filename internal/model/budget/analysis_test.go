@@ -40,22 +40,22 @@ func TestManyRoutesDoNotMultiplyTheAnalysis(t *testing.T) {
 	routes := append(costlyRoutes(200, 1, "/[ab]*a[ab]{50}"), candidate("plain", 1000, onHost("plain.test", prefixes(2))))
 	a := decide(DefaultBytes, routes...)
 
-	last := a.Verdict("costly199")
+	last := a.Result("costly199")
 	if !strings.Contains(last.Rejection, "to analyze") {
 		t.Fatalf("got the rejection %q, want the Route not to be analyzed", last.Rejection)
 	}
 	if last.Route == nil || !lb.RefusesHost(last.Route.Hosts[0].Rules) {
 		t.Error("the host of a restricted rule stays open")
 	}
-	if got := a.Verdict("plain"); got.Rejection+got.Warning != "" {
+	if got := a.Result("plain"); got.Rejection+got.Warning != "" {
 		t.Errorf("got %+v, want a Route without expressions to be served", got)
 	}
 
 	slices.Reverse(routes)
 	reversed := decide(DefaultBytes, routes...)
 	for _, c := range routes {
-		if name := c.Route.Name; a.Verdict(name).Rejection != reversed.Verdict(name).Rejection {
-			t.Errorf("the verdict for %s depends on the order of arrival", name)
+		if name := c.Route.Name; a.Result(name).Rejection != reversed.Result(name).Rejection {
+			t.Errorf("the result for %s depends on the order of arrival", name)
 		}
 	}
 }

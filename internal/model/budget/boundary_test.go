@@ -12,7 +12,7 @@ func TestWordBoundaryKeepsHostOpen(t *testing.T) {
 		admin[0].Path = path
 
 		a := decide(DefaultBytes, candidate("site", 1, onHost("a.test", prefixes(1))), candidate("admin", 2, onHost("a.test", admin)))
-		if got := a.Verdict("admin").Rejection; got != "" {
+		if got := a.Result("admin").Rejection; got != "" {
 			t.Errorf("%s: got the rejection %q", path, got)
 		}
 	}

@@ -18,7 +18,7 @@ func TestSlowExpressionCountsWhereverItIs(t *testing.T) {
 	} {
 		rule := &lb.Rule{Match: match, Backend: lb.BackendID{Pool: "app"}}
 		a := decide(DefaultBytes, candidate("slow", 1, onHost("a.test", []*lb.Rule{rule})))
-		if got := a.Verdict("slow").Rejection; !strings.Contains(got, "matching one request") {
+		if got := a.Result("slow").Rejection; !strings.Contains(got, "matching one request") {
 			t.Errorf("%s: got the rejection %q, want one for the time", name, got)
 		}
 	}
@@ -30,8 +30,8 @@ func TestEditedRouteCannotDisplaceNewerOne(t *testing.T) {
 	newer := candidate("newer", 2, onHost("a.test", prefixes(3000)))
 
 	a := decide(DefaultBytes, grown, newer)
-	if a.Verdict("grown").Rejection == "" || a.Verdict("newer").Rejection != "" {
-		t.Errorf("got the rejections %q and %q, want only the first", a.Verdict("grown").Rejection, a.Verdict("newer").Rejection)
+	if a.Result("grown").Rejection == "" || a.Result("newer").Rejection != "" {
+		t.Errorf("got the rejections %q and %q, want only the first", a.Result("grown").Rejection, a.Result("newer").Rejection)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestTemplatesAndAffinityCountTowardMemory(t *testing.T) {
 		for _, rule := range list {
 			change(rule)
 		}
-		if a := decide(10<<20, candidate("large", 1, onHost("a.test", list))); a.Verdict("large").Rejection == "" {
+		if a := decide(10<<20, candidate("large", 1, onHost("a.test", list))); a.Result("large").Rejection == "" {
 			t.Errorf("%s: the Route is admitted", name)
 		}
 	}
@@ -61,7 +61,7 @@ func TestHostPaysForSharedTableAndRepeatedSlashes(t *testing.T) {
 		kib int64
 	}{{[]*lb.Rule{root}, 24}, {prefixes(1), 30}, {rules(1, lb.PathPrefix, "/a/%d"), 36}} {
 		hosts := subdomains(100, lb.VirtualHost{Rules: c.rules})
-		if a := decide(100*c.kib<<10, candidate("many", 1, hosts)); a.Verdict("many").Rejection == "" {
+		if a := decide(100*c.kib<<10, candidate("many", 1, hosts)); a.Result("many").Rejection == "" {
 			t.Errorf("path %s: 100 hosts fit in %d KiB each", c.rules[0].Path, c.kib)
 		}
 	}
@@ -85,7 +85,7 @@ func TestForwardingHostsPayForTheTLSSettingsOfTheirListener(t *testing.T) {
 		gateway := candidate("gateway", 1, nil)
 		gateway.Route.Listeners = []lb.RouteListener{{ListenerID: id, Passthrough: true, Certificates: c.certificates, ClientCABundle: c.bundle}}
 
-		rejection := decide(c.limit, gateway, candidate("hosts", 2, hosts)).Verdict("hosts").Rejection
+		rejection := decide(c.limit, gateway, candidate("hosts", 2, hosts)).Result("hosts").Rejection
 		if fits := rejection == ""; fits != c.fits {
 			t.Errorf("%s: got the rejection %q, want the hosts to fit: %t", name, rejection, c.fits)
 		}
@@ -109,12 +109,12 @@ func TestHostsPayForTheirCopiesOfTheSourceRanges(t *testing.T) {
 		"client certificates": {route: candidate("route", 1, subdomains(100, lb.VirtualHost{Rules: verifying}))},
 		"listeners":           {route: listeners},
 	} {
-		if rejection := decide(32<<20, c.route).Verdict("route").Rejection; rejection != "" {
+		if rejection := decide(32<<20, c.route).Result("route").Rejection; rejection != "" {
 			t.Errorf("%s: got the rejection %q without source ranges", name, rejection)
 		}
 
 		c.route.Ports.SourceRanges = 2000
-		rejection := decide(32<<20, c.route).Verdict("route").Rejection
+		rejection := decide(32<<20, c.route).Result("route").Rejection
 		if fits := rejection == ""; fits != c.fits {
 			t.Errorf("%s: got the rejection %q, want the hosts to fit: %t", name, rejection, c.fits)
 		}

@@ -310,7 +310,7 @@ func TestExhaustedAnalysisAssumesTheWorst(t *testing.T) {
 func TestSlowRewriteIsRejected(t *testing.T) {
 	for groups, want := range map[int]bool{5: false, 20: true} {
 		rule := forwarding(lb.Rule{Match: regexPath("/" + strings.Repeat("(.*)", groups)), RewritePath: "/a"})
-		got := decide(DefaultBytes, candidate("web", 1, onHost("a.test", []*lb.Rule{rule}))).Verdict("web").Rejection
+		got := decide(DefaultBytes, candidate("web", 1, onHost("a.test", []*lb.Rule{rule}))).Result("web").Rejection
 		if strings.Contains(got, "rewriting one path") != want {
 			t.Errorf("%d groups: got the rejection %q, want one for the rewrite: %t", groups, got, want)
 		}

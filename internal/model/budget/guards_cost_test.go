@@ -18,7 +18,7 @@ func TestRepeatedExpressionDoesNotMultiplyTheWorkForGuards(t *testing.T) {
 			rule.RewritePath = fmt.Sprintf("/%d/$1$2$3$4$5$6$7$8$9", i)
 		}
 		return testing.AllocsPerRun(1, func() {
-			if decide(DefaultBytes, candidate("web", 1, onHost("a.test", list))).Verdict("web").Rejection == "" {
+			if decide(DefaultBytes, candidate("web", 1, onHost("a.test", list))).Result("web").Rejection == "" {
 				t.Errorf("%d rules are accepted", count)
 			}
 		})

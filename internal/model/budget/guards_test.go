@@ -44,7 +44,7 @@ func TestGuardsCountWhereTheyAreNeeded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			alias := lb.VirtualHost{Name: "a.lb.test", AliasOf: new("a.test"), Rules: c.rules}
 			a := decide(DefaultBytes, candidate("web", 1, append(onHost("a.test", c.rules), alias)))
-			if got := a.Verdict("web").Rejection; (got != "") != c.rejected {
+			if got := a.Result("web").Rejection; (got != "") != c.rejected {
 				t.Errorf("got the rejection %q, want one: %t", got, c.rejected)
 			}
 		})

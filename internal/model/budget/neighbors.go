@@ -39,7 +39,7 @@ func newVariant(route *lb.Route, ports Ports) *variant {
 
 func newEntry(c Candidate) *entry {
 	route := c.Route.Variant(func(*lb.VirtualHost) lb.HostVariant { return lb.HostVariant{} })
-	return &entry{Candidate: c, alone: newVariant(route, c.Ports), verdict: Verdict{Route: route}}
+	return &entry{Candidate: c, alone: newVariant(route, c.Ports), result: Result{Route: route}}
 }
 
 // inheritance says which of the parts that other Routes have asked for a variant has.

@@ -36,8 +36,8 @@ func TestRouteWithManyHostsIsNotMeasuredForEachNeighbor(t *testing.T) {
 
 		for _, c := range all {
 			name := c.Route.Name
-			if verdict := a.Verdict(name); verdict.Rejection != "" || len(a.entries[name].variants) > 1 {
-				t.Fatalf("%s has %d variants and the rejection %q, want at most one and none", name, len(a.entries[name].variants), verdict.Rejection)
+			if result := a.Result(name); result.Rejection != "" || len(a.entries[name].variants) > 1 {
+				t.Fatalf("%s has %d variants and the rejection %q, want at most one and none", name, len(a.entries[name].variants), result.Rejection)
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func TestEditedRouteThatAsksForExpressionsPaysForThem(t *testing.T) {
 
 	a = decide(limit, all...)
 	for _, c := range all {
-		if isRejected := a.Verdict(c.Route.Name).Rejection != ""; isRejected != (c.Standing == Edited) {
+		if isRejected := a.Result(c.Route.Name).Rejection != ""; isRejected != (c.Standing == Edited) {
 			t.Errorf("%s is rejected: %t", c.Route.Name, isRejected)
 		}
 	}

@@ -79,7 +79,7 @@ func refuseHost(host *lb.VirtualHost) {
 	host.Rules = []*lb.Rule{lb.DenyHost(host.Rules[0].Tenant, host.Rules[0].Route)}
 }
 
-// failClosed sets the verdicts if not everything is valid and fits. It keeps the admitted Routes from serving what
+// failClosed sets the results if not everything is valid and fits. It keeps the admitted Routes from serving what
 // the rejected ones restrict. The replacements can exceed the limit by a quarter, so that they also fit if the
 // admitted Routes have used it up. incomplete holds the admitted Routes that lack their inherited parts.
 func (d *decision) failClosed(incomplete []*entry, limit cost) {
@@ -95,10 +95,10 @@ func (d *decision) failClosed(incomplete []*entry, limit cost) {
 			continue
 		}
 
-		verdict := d.verdicts[e]
-		verdict.Route = d.firstThatFits(refusals, limit)
-		d.verdicts[e] = verdict
-		if verdict.Route == nil {
+		result := d.results[e]
+		result.Route = d.firstThatFits(refusals, limit)
+		d.results[e] = result
+		if result.Route == nil {
 			unprotected.add(refusals[0], d.tracker)
 		}
 	}
@@ -106,14 +106,14 @@ func (d *decision) failClosed(incomplete []*entry, limit cost) {
 	d.extendRestrictions(limit, unprotected)
 	d.serveAdmitted()
 	for _, e := range incomplete {
-		d.verdicts[e] = Verdict{Route: d.served[e].route, Warning: inheritedPartsOmitted}
+		d.results[e] = Result{Route: d.served[e].route, Warning: inheritedPartsOmitted}
 	}
 
 	if len(unprotected.names) == 0 {
 		return
 	}
 	for _, e := range d.admitted {
-		d.verdicts[e] = unprotected.refuseIn(d.verdicts[e])
+		d.results[e] = unprotected.refuseIn(d.results[e])
 	}
 }
 
@@ -188,14 +188,14 @@ func (u unprotectedHosts) overlap(key hostKey, owner string, listener lb.Listene
 	return u.patterns[key]
 }
 
-// refuseIn completes the verdict for an admitted Route. Its hosts refuse all requests if they could get those of
+// refuseIn completes the result for an admitted Route. Its hosts refuse all requests if they could get those of
 // an unprotected host: a restricted host of a rejected Route, for which not even refusing rules fit in the
 // budget.
-func (u unprotectedHosts) refuseIn(verdict Verdict) Verdict {
-	route := verdict.Route
+func (u unprotectedHosts) refuseIn(result Result) Result {
+	route := result.Route
 	out := *route
 	out.Hosts = slices.Clone(route.Hosts)
-	verdict.Route = &out
+	result.Route = &out
 	for i := range out.Hosts {
 		host := &out.Hosts[i]
 		key := keyOf(route, host.Name)
@@ -209,8 +209,8 @@ func (u unprotectedHosts) refuseIn(verdict Verdict) Verdict {
 		}
 
 		refuseHost(host)
-		verdict.Warning = fmt.Sprintf("all requests for %s are refused because the hub's Route %s restricts some of them "+
+		result.Warning = fmt.Sprintf("all requests for %s are refused because the hub's Route %s restricts some of them "+
 			"and exceeds the cluster's budget; delete or correct the Ingress or route that it stands for", key, cause)
 	}
-	return verdict
+	return result
 }

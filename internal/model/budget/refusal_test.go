@@ -20,7 +20,7 @@ func TestRejectedRouteClosesOnlyHostsOfItsOwner(t *testing.T) {
 	a := decide(1<<20, older, candidate("heavy", 2, append(subdomains(1000, restricted), wildcard, restricted)))
 
 	var refused []string
-	for _, host := range a.Verdict("older").Route.Hosts {
+	for _, host := range a.Result("older").Route.Hosts {
 		if lb.RefusesHost(host.Rules) {
 			refused = append(refused, host.Name)
 		}
@@ -34,7 +34,7 @@ func TestRejectedRouteStillRestrictsAliasesOfUnservedHosts(t *testing.T) {
 	heavy := candidate("heavy", 1, onHost("b.test", prefixes(1000)))
 	heavy.Route.Unserved = onHost("a.test", denials(1))
 
-	got := decide(1<<20, heavy).Verdict("heavy")
+	got := decide(1<<20, heavy).Result("heavy")
 	if got.Rejection == "" || got.Route == nil || len(got.Route.Unserved) != 1 {
 		t.Errorf("got %+v, want a rejection that keeps the denials", got)
 	}
@@ -50,7 +50,7 @@ func TestRejectedRouteIsReplacedOnlyIfItRestrictsAccess(t *testing.T) {
 		"restricted canary": {lb.Rule{Sources: oneRange, Match: lb.Match{Canary: true}}, false},
 	} {
 		heavy := candidate("heavy", 1, onHost("a.test", append(prefixes(256), forwarding(c.rule))))
-		got := decide(1<<20, heavy).Verdict("heavy")
+		got := decide(1<<20, heavy).Result("heavy")
 		if got.Rejection == "" || (got.Route != nil) != c.want {
 			t.Errorf("%s: got %+v, want a rejection, with a replacement: %t", name, got, c.want)
 		}
@@ -101,7 +101,7 @@ func TestUnprotectedHostClosesTheHostsThatShareItsRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			heavy := candidate("heavy", 2, slices.Concat(ballast, onHost(c.unprotected, denials(1))))
-			got := decide(1<<20, candidate("older", 1, []lb.VirtualHost{c.admitted}), heavy).Verdict("older")
+			got := decide(1<<20, candidate("older", 1, []lb.VirtualHost{c.admitted}), heavy).Result("older")
 
 			closed := lb.RefusesHost(got.Route.Hosts[0].Rules)
 			if closed != c.closed || (got.Warning != "") != c.closed {

@@ -50,6 +50,6 @@ func TestBlockOfALargeClusterFitsTheDefaultBudget(t *testing.T) {
 		admission.Set(budget.Candidate{Route: &lb.Route{Name: name, Hosts: []lb.VirtualHost{host}}, Ports: budget.Ports{Plain: 1, TLS: 1}})
 	}
 	if rejected := admission.Decide(); len(rejected) > 0 {
-		t.Errorf("%d Routes do not fit: %s", len(rejected), admission.Verdict(rejected[0]).Rejection)
+		t.Errorf("%d Routes do not fit: %s", len(rejected), admission.Result(rejected[0]).Rejection)
 	}
 }

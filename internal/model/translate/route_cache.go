@@ -96,7 +96,7 @@ func (b *Builder) translateRoute(n *namespace, object *v1alpha1.Route) route {
 		return r
 	}
 	class := b.classes[object.Spec.ClassName]
-	r.model = n.routeBudget.Verdict(object.Name).Route
+	r.model = n.routeBudget.Result(object.Name).Route
 	if r.model != nil {
 		r.addPools(n, class)
 	}

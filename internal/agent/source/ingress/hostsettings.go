@@ -71,7 +71,7 @@ func (b *builder) checkInheritedAliases(ctx context.Context, in *ingressnginx.In
 				return err
 			}
 			if !v.allowed {
-				in.Access[alias.Name] = ingressnginx.Verdict{}
+				in.Access[alias.Name] = ingressnginx.HostAccess{}
 				continue
 			}
 		}

@@ -132,7 +132,7 @@ func (b *builder) checkHosts(ctx context.Context, in *ingressnginx.Input, a arbi
 			return err
 		}
 		b.verdicts[host] = v
-		in.Access[host] = ingressnginx.Verdict{Allowed: v.allowed, Restricted: v.restricted}
+		in.Access[host] = ingressnginx.HostAccess{Allowed: v.allowed, Restricted: v.restricted}
 
 		// No watch event announces the end of a reservation.
 		if v.owner.namespace != b.key.Namespace {

@@ -431,13 +431,13 @@ func (w *world) serve(routes map[string]*v1alpha1.Route) *served {
 	s.incomplete = map[string]bool{}
 	var attached []lb.Attachment
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		verdict := w.admission.Verdict(name)
-		s.rejected[name] = verdict.Rejection != ""
-		if verdict.Warning != "" {
+		result := w.admission.Result(name)
+		s.rejected[name] = result.Rejection != ""
+		if result.Warning != "" {
 			s.incomplete[name] = true
 		}
-		if verdict.Route != nil {
-			attached = append(attached, lb.Attachment{Tenant: golden.Tenant, Route: verdict.Route})
+		if result.Route != nil {
+			attached = append(attached, lb.Attachment{Tenant: golden.Tenant, Route: result.Route})
 		}
 	}
 

@@ -24,7 +24,7 @@ func estimate(routes []*lb.Route) int64 {
 	return int64(sort.Search(1<<30, func(limit int) bool {
 		admission.SetLimit(int64(limit))
 		admission.Decide()
-		return !slices.ContainsFunc(routes, func(r *lb.Route) bool { return admission.Verdict(r.Name).Rejection != "" })
+		return !slices.ContainsFunc(routes, func(r *lb.Route) bool { return admission.Result(r.Name).Rejection != "" })
 	}))
 }
 

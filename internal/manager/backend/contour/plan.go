@@ -135,7 +135,7 @@ func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
 		}
 		p.results[route.Name] = &result{uid: route.UID, generation: route.Generation}
 
-		model := admission.Verdict(route.Name).Route
+		model := admission.Result(route.Name).Route
 		if model == nil {
 			continue
 		}

@@ -40,7 +40,7 @@ type namespaceBudgets map[servedBy]*budget.Admission
 // it. It keeps the cost of every Route, so that a reconcile measures only the Route that it handles.
 type budgets struct {
 	client client.Reader
-	// requeue is called for each Route whose verdict has changed.
+	// requeue is called for each Route whose result has changed.
 	requeue func(namespace, name string)
 
 	mu         sync.Mutex
@@ -48,26 +48,25 @@ type budgets struct {
 }
 
 // admit records the current version of a Route and returns whether it fits its tenant's budget, so that the
-// status can report what the proxies decide. This budget.Verdict is unrelated to a proxy's verdict, and is
-// zero for an invalid Route.
-func (b *budgets) admit(ctx context.Context, route *v1alpha1.Route, owner routeOwner) (budget.Verdict, error) {
+// status can report what the proxies decide. The result is zero for an invalid Route.
+func (b *budgets) admit(ctx context.Context, route *v1alpha1.Route, owner routeOwner) (budget.Result, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	all, err := b.load(ctx, route.Namespace, owner)
 	if err != nil {
-		return budget.Verdict{}, err
+		return budget.Result{}, err
 	}
 	admission, err := b.record(ctx, all, route, owner)
 	if err != nil {
-		return budget.Verdict{}, err
+		return budget.Result{}, err
 	}
 
 	b.decide(route.Namespace)
 	if admission == nil {
-		return budget.Verdict{}, nil
+		return budget.Result{}, nil
 	}
-	return admission.Verdict(route.Name), nil
+	return admission.Result(route.Name), nil
 }
 
 // forget frees the budget of a deleted Route.
@@ -84,7 +83,7 @@ func (b *budgets) forget(key types.NamespacedName) {
 	}
 }
 
-// load returns the budgets of a namespace. The first call records all its Routes, because a verdict
+// load returns the budgets of a namespace. The first call records all its Routes, because a result
 // depends on those that have not been reconciled yet.
 func (b *budgets) load(ctx context.Context, namespace string, owner routeOwner) (namespaceBudgets, error) {
 	if all := b.namespaces[namespace]; all != nil {
@@ -151,7 +150,7 @@ func (all namespaceBudgets) of(class *v1alpha1.LoadBalancerClass) *budget.Admiss
 	return all[key]
 }
 
-// decide runs admission for the budgets of a namespace, requeues the Routes whose verdict has changed, and
+// decide runs admission for the budgets of a namespace, requeues the Routes whose result has changed, and
 // drops empty budgets. The caller must hold b.mu.
 func (b *budgets) decide(namespace string) {
 	all := b.namespaces[namespace]
@@ -165,13 +164,13 @@ func (b *budgets) decide(namespace string) {
 	}
 }
 
-// budgetProblems returns what the owner of a Route must know about its verdict.
-func budgetProblems(verdict budget.Verdict) []lb.Problem {
+// budgetProblems returns what the owner of a Route must know about its result.
+func budgetProblems(result budget.Result) []lb.Problem {
 	switch {
-	case verdict.Rejection != "":
-		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: verdict.Rejection, Effect: lb.Rejected}}
-	case verdict.Warning != "":
-		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: verdict.Warning, Effect: lb.Degraded}}
+	case result.Rejection != "":
+		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: result.Rejection, Effect: lb.Rejected}}
+	case result.Warning != "":
+		return []lb.Problem{{Reason: clusterv1.ReasonQuotaExceeded, Message: result.Warning, Effect: lb.Degraded}}
 	}
 	return nil
 }

@@ -46,13 +46,13 @@ func TestEditedRouteIsRejectedUntilAnotherMakesRoom(t *testing.T) {
 		requeue:    func(_, name string) { requeued = append(requeued, name) },
 		namespaces: map[string]namespaceBudgets{},
 	}
-	verdict, err := b.admit(t.Context(), edited, routeOwner{})
+	result, err := b.admit(t.Context(), edited, routeOwner{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	in := inputs{route: edited, problems: budgetProblems(verdict)}
-	if verdict.Rejection == "" || in.failure().Reason != clusterv1.ReasonQuotaExceeded {
-		t.Fatalf("got the verdict %+v, want the reason QuotaExceeded", verdict)
+	in := inputs{route: edited, problems: budgetProblems(result)}
+	if result.Rejection == "" || in.failure().Reason != clusterv1.ReasonQuotaExceeded {
+		t.Fatalf("got the result %+v, want the reason QuotaExceeded", result)
 	}
 
 	requeued = nil

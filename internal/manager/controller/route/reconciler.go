@@ -214,14 +214,14 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 		delegations: func() tenancy.Delegations { return delegations },
 	}
 	model, problems := translate.Route(route, in.class, tenant, owner.delegations)
-	verdict, err := r.budgets.admit(ctx, route, owner)
+	result, err := r.budgets.admit(ctx, route, owner)
 	if err != nil {
 		return in, err
 	}
-	in.problems = slices.Concat(problems, budgetProblems(verdict))
+	in.problems = slices.Concat(problems, budgetProblems(result))
 	in.groups = groups.Items
 	in.tenant = tenant
-	if model == nil || verdict.Rejection != "" {
+	if model == nil || result.Rejection != "" {
 		return in, nil
 	}
 

@@ -2,15 +2,15 @@ package ingressnginx
 
 import "fairlead.dev/fairlead/api/fairlead/v1alpha1"
 
-// Verdict says whether the namespace of an Ingress may use a host.
-type Verdict struct {
+// HostAccess says whether the namespace of an Ingress may use a host.
+type HostAccess struct {
 	Allowed bool
 	// Restricted is true if another Ingress of the namespace restricts access to a host that is not allowed.
 	Restricted bool
 }
 
-// Access holds the verdicts for the hosts of an Ingress, by name. nil allows all hosts.
-type Access map[string]Verdict
+// Access holds the HostAccess of each host of an Ingress, by name. nil allows all hosts.
+type Access map[string]HostAccess
 
 // Denies reports whether the namespace may not use host.
 func (a Access) Denies(host string) bool { return a != nil && !a[host].Allowed }

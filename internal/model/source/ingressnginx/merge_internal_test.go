@@ -31,7 +31,7 @@ func servedBeside(neighbor, lines []string) (rules []string) {
 	}
 	admission.Decide()
 
-	attached := []lb.Attachment{{Route: admission.Verdict("main").Route}, {Route: admission.Verdict("other").Route}}
+	attached := []lb.Attachment{{Route: admission.Result("main").Route}, {Route: admission.Result("other").Route}}
 	for _, host := range lb.MergeHosts(attached, lb.HTTPPort{HasCertificate: func(lb.CertificateID) bool { return false }}) {
 		for _, rule := range host.Rules {
 			if rule.Route == "main" {
