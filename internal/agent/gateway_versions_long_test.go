@@ -112,7 +112,7 @@ func TestFieldSetRightAfterCRDUpgradeIsNotIgnored(t *testing.T) {
 			return w.tenant.api.Patch(ctx, o, restrict, client.FieldValidation("Strict"))
 		})
 		w.waitFor(w.tenant, o, o.GetKind()+" to be refused", func() bool {
-			return strings.Contains(fmt.Sprint(o.Object["status"]), "the field spec.allowedClients of "+o.GetKind())
+			return strings.Contains(fmt.Sprint(o.Object["status"]), "field spec.allowedClients of "+o.GetKind())
 		})
 	}
 }
