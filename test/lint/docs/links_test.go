@@ -19,7 +19,7 @@ var (
 // TestLinksResolve checks relative links in Markdown files, and paths of documentation pages in all
 // text files. It does not check anchors.
 func TestLinksResolve(t *testing.T) {
-	repo := os.DirFS("../..")
+	repo := os.DirFS("../../..")
 	err := fs.WalkDir(repo, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err

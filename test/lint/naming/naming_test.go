@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	repo = os.DirFS("../..")
+	repo = os.DirFS("../../..")
 
 	kebabCase  = regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 	camelCase  = regexp.MustCompile(`^[a-z][A-Za-z0-9]*$`)
