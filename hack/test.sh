@@ -14,7 +14,7 @@ integration_packages=(
   ./internal/app ./internal/apiproxy ./test/framework/fleet ./test/framework/testkit
 )
 # This package runs one scenario through the manager, an agent and a proxy.
-scenario_package=./test/smoke
+scenario_package=./test/fast/smoke
 
 # unit [FLAG...] runs the scenario, and the tests of all modules that need no API server and no build tag.
 unit() {

@@ -156,7 +156,7 @@ long:
   covers: *buffers
 - name: simulation
   about: Random faults on a fake clock
-  packages: [test/simulation]
+  packages: [test/fast/simulation]
   covers: [internal/proxy, internal/announce, internal/model/proxystate, internal/model/targetstate, internal/model/ipam, internal/model/translate,
     internal/manager/allocator, internal/manager/backend/proxy, internal/manager/proxytracker, internal/manager/recovery]
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/simulation"
+	"fairlead.dev/fairlead/test/fast/simulation"
 )
 
 const (
@@ -131,7 +131,7 @@ func runSchedules(t *testing.T, o simulation.Options, schedules uint64) *summary
 					r := run(t, o)
 					sum.add(r)
 					if r.Violation != "" {
-						t.Errorf("%s\n\treplay: FAIRLEAD_SIM_SEED=%d go test -tags long ./test/simulation -v -run %s", r.Violation, o.Seed, name)
+						t.Errorf("%s\n\treplay: FAIRLEAD_SIM_SEED=%d go test -tags long ./test/fast/simulation -v -run %s", r.Violation, o.Seed, name)
 					}
 				}
 			})

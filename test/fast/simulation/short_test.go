@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"fairlead.dev/fairlead/test/simulation"
+	"fairlead.dev/fairlead/test/fast/simulation"
 )
 
 // steps is the number of random actions in each run.

@@ -28,7 +28,7 @@ const reviewedRepository = `
 // run runs a script in the project's root, with an empty directory as $0.
 func run(t *testing.T, script string) (string, error) {
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script, t.TempDir())
-	cmd.Dir = filepath.Join("..", "..")
+	cmd.Dir = filepath.Join("..", "..", "..")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1"}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
