@@ -10,7 +10,7 @@ flags=(-vet=off -timeout 45m) # make check runs vet.
 
 # These packages start API servers. The slowest come first.
 integration_packages=(
-  ./test/integration ./internal/agent ./internal/cli ./test/schema ./sdk/providertest
+  ./test/integration/manager ./internal/agent ./internal/cli ./test/integration/schema ./sdk/providertest
   ./internal/app ./internal/apiproxy ./test/framework/fleet ./test/framework/testkit
 )
 # This package runs one scenario through the manager, an agent and a proxy.

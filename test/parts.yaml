@@ -74,7 +74,7 @@ e2e:
 - name: schema
   about: The Helm charts
   needs: [kube, helm]
-  packages: [test/schema]
+  packages: [test/integration/schema]
 - name: dashboard
   about: The dashboard in a browser
   needs: [build, kube, chromium]
@@ -170,13 +170,13 @@ long:
   about: Every bound of the CRDs, decoding of accepted values, and the syntax of the Cluster API recipes
   sharesMachine: true
   needs: [kube, kubectl]
-  packages: [test/schema]
+  packages: [test/integration/schema]
   covers: [api, config/crd, examples/cluster-api, docs/guides/cluster-api-recipes.md]
 - name: integration
   about: A rotation of the hub's CA, a restored hub, a hostile join, and the replacement of a proxy
   sharesMachine: true
   needs: [build, kube]
-  packages: [test/integration]
+  packages: [test/integration/manager]
   covers: [internal/kube/credential, internal/manager/recovery, internal/manager/controller/proxyplacement, internal/model/placement,
     internal/install, internal/manager/controller/autojoin]
 - name: agent-neighbors
@@ -304,7 +304,7 @@ long:
   about: The oldest supported Kubernetes, Helm and Gateway API
   sharesMachine: true
   needs: [kube, oldest, curl, openssl]
-  packages: [test/schema, test/cluster]
+  packages: [test/integration/schema, test/cluster]
   tests: OldestVersions
   covers: [charts, config/crd, config/rbac, internal/kube/minversion, hack/thirdparty/oldest.sh]
 - name: release

@@ -12,7 +12,7 @@ import (
 )
 
 // The stub stands for an API server with just enough CPU time to validate one CRD within its
-// request timeout. test/schema installs the CRDs in a real one.
+// request timeout. test/integration/schema installs the CRDs in a real one.
 func TestInstallDoesNotOverloadSlowAPIServer(t *testing.T) {
 	var cpu sync.Mutex
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -89,7 +89,7 @@ func TestFieldChecksAcceptCurrentSpecs(t *testing.T) {
 			`{kind: Tenant, metadata: {name: prod, newer: true}, status: {newer: true}}`,
 			`{kind: Route, metadata: {namespace: prod, name: shop}, spec: {newer: true}}`,
 		}
-		const complete = "../../test/schema/testdata/full"
+		const complete = "../../test/integration/schema/testdata/full"
 		files, err := os.ReadDir(complete)
 		f.must(err)
 		for _, file := range files {

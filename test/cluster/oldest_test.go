@@ -12,7 +12,7 @@ import (
 )
 
 // TestOldestVersions follows the guides with the versions of hack/thirdparty/oldest.sh. Each cluster has one node.
-// The tests in test/schema check the admission rules, and that older versions are refused.
+// The tests in test/integration/schema check the admission rules, and that older versions are refused.
 func TestOldestVersions(t *testing.T) {
 	hub, tenant := setupWith(t, func() (c [2]*cluster.Cluster, err error) {
 		for i, name := range []string{"hub", "tenant"} {
