@@ -44,7 +44,7 @@ DURATION ?= 10m
 soak: build kube envoy ## Apply random faults under traffic, and check the rules (needs root); accepts SEED and DURATION
 	@hack/deps.sh nft ip conntrack bird pgrep
 	PATH="$$PATH:/usr/sbin:/sbin" FAIRLEAD_SOAK_SEED=$(SEED) FAIRLEAD_SOAK_DURATION=$(DURATION) FAIRLEAD_SOAK_BINARY=$(BINARY) \
-		go test -tags e2e -count=1 -vet=off -timeout 0 -v -run '^TestSoak$$' ./test/soak
+		go test -tags e2e -count=1 -vet=off -timeout 0 -v -run '^TestSoak$$' ./test/simulated/soak
 
 long-parts: ## Show the parts of test-long with their last results; accepts SINCE, and FORMAT=json
 	@go run ./hack/parts list -since '$(SINCE)' -format '$(or $(FORMAT),text)'

@@ -46,27 +46,27 @@ e2e:
   estimatedMinutes: 2
   sharesMachine: true
   needs: [envoy, nginx, nft, ip, openssl]
-  packages: [internal/dataplane/layer7/layer7test, test/recorded]
+  packages: [internal/dataplane/layer7/layer7test, test/simulated/recorded]
 - name: baseline
   about: The previous release's proxies accept what the agent writes for unchanged objects
-  packages: [test/recorded]
+  packages: [test/simulated/recorded]
   tests: Baseline
 - name: announce
   about: ARP, NDP, BGP and failover
   needs: [build, kube, nft, ip, bird, envoy]
-  packages: [test/announce]
+  packages: [test/simulated/announce]
 - name: tunnel
   about: Tenants behind NAT
   estimatedMinutes: 2
   sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy]
-  packages: [test/tunnel]
+  packages: [test/simulated/tunnel]
 - name: soak
   about: The first rounds of one seed of the soak test, and the proxies' probes
   estimatedMinutes: 4
   sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
-  packages: [test/soak]
+  packages: [test/simulated/soak]
 - name: demo
   about: Features on the demo's clusters
   needs: [build, kube, nft, envoy]
@@ -78,7 +78,7 @@ e2e:
 - name: dashboard
   about: The dashboard in a browser
   needs: [build, kube, chromium]
-  packages: [test/dashboard]
+  packages: [test/simulated/dashboard]
 
 long:
 # Proxies and data planes
@@ -86,27 +86,27 @@ long:
   about: Outages, crashes and restores
   estimatedMinutes: 20
   needs: [build, kube, nft, envoy]
-  packages: [test/faults]
+  packages: [test/simulated/faults]
   covers: [internal/app, internal/proxy, internal/announce, internal/dataplane/layer4/nftables, internal/dataplane/layer4/builtin,
     internal/manager/leader, internal/manager/recovery, internal/manager/controller/multicluster, internal/agent/syncer, internal/util]
 - name: soak
   about: The rounds in which the soak test has found faults
   estimatedMinutes: 25
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
-  packages: [test/soak]
+  packages: [test/simulated/soak]
   covers: [internal/model/verdict, internal/proxy/monitor, internal/announce/membership, internal/manager/controller/externallb,
     internal/tunnel/connector]
 - name: random-soak
   about: Ten minutes of random faults, with a new seed in each run
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
-  packages: [test/soak]
+  packages: [test/simulated/soak]
   tests: RandomSoak
   estimatedMinutes: 13
   covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/announce, internal/tunnel]
 - name: announce
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
-  packages: [test/announce]
+  packages: [test/simulated/announce]
   covers: [internal/announce, internal/proxy/monitor, internal/dataplane/layer4/nftables/direct, internal/dataplane/host/returnpath,
     internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
@@ -123,7 +123,7 @@ long:
 - name: tunnel
   about: Attacks on the tunnel, and its maintenance
   needs: [build, kube, nft, ip, conntrack, envoy]
-  packages: [test/tunnel]
+  packages: [test/simulated/tunnel]
   covers: &tunnel [internal/tunnel, internal/model/tunneladdr, internal/proxy/tunnels, internal/agent/tunnel/aliases,
     internal/agent/tunnel/connectors, internal/manager/controller/tunnel, config/connector, docs/guides/tunnel.md]
 - name: dead-peers
@@ -131,7 +131,7 @@ long:
   estimatedMinutes: 3
   sharesMachine: true
   needs: [build, kube, nft, ip, conntrack, envoy]
-  packages: [test/tunnel]
+  packages: [test/simulated/tunnel]
   tests: DeadPeersEndStreams
   covers: [internal/util/deadpeer, internal/dataplane/layer7/deadpeers.go, internal/dataplane/layer7/quiet.go,
     internal/dataplane/layer7/envoy/limits.go, internal/tunnel/connector]
@@ -139,13 +139,13 @@ long:
   about: Linux 6.1 under QEMU, also without optional modules
   estimatedMinutes: 25
   needs: [build, kube, kernel]
-  packages: [test/kernel]
+  packages: [test/simulated/kernel]
   covers: [internal/dataplane/layer4/nftables, internal/dataplane/layer4/nftables/direct, internal/dataplane/netfilter, internal/dataplane/host]
 - name: cgroup-v2
   about: Stalled transfers under cgroup v2, which charges Envoy for its sockets, in QEMU
   estimatedMinutes: 20
   needs: [build, envoy, kernel, pgrep]
-  packages: [test/kernel]
+  packages: [test/simulated/kernel]
   tests: CgroupV2
   covers: &buffers [internal/dataplane/layer7/buffers.go, internal/dataplane/layer7/limits.go, internal/dataplane/layer7/sockets.go,
     internal/dataplane/layer7/bodies.go, internal/dataplane/layer7/requests.go, internal/dataplane/layer7/envoy, test/framework/slowpeer]
@@ -164,7 +164,7 @@ long:
 - name: limits
   about: Quotas, sizes and hostile tenants
   needs: [build, kube]
-  packages: [test/limits]
+  packages: [test/simulated/limits]
   covers: [api, config/rbac, internal/manager, internal/kube, internal/model/tenancy, internal/proxy/checkpoint]
 - name: schema
   about: Every bound of the CRDs, decoding of accepted values, and the syntax of the Cluster API recipes
@@ -208,18 +208,18 @@ long:
   about: The dashboard of a healthy fleet, and the README's screenshot
   sharesMachine: true
   needs: [build, kube, chromium]
-  packages: [test/dashboard]
+  packages: [test/simulated/dashboard]
   covers: [internal/cli/dashboard]
 - name: differential
   about: Comparisons with real kube-proxy, MetalLB and Contour
   needs: [build, kube, metallb, contour, envoy, nft, conntrack]
-  packages: [test/differential]
+  packages: [test/simulated/differential]
   covers: [internal/manager/backend/contour, internal/manager/backend/service, hack/thirdparty/kube, docs/guides/migrate.md]
 - name: dns
   about: Real DNS and DHCP servers
   sharesMachine: true
   needs: [build, kube, nft, ip, pdns_server, sqlite3, named, kadmin.local, dnsmasq]
-  packages: [test/dns]
+  packages: [test/simulated/dns]
   covers: [internal/dns, internal/manager/controller/dns, internal/proxy/dhcp]
 
 # Installation and upgrades
@@ -236,7 +236,7 @@ long:
   sharesMachine: true
   estimatedMinutes: 14
   needs: [build, kube, nft]
-  packages: [test/install]
+  packages: [test/simulated/install]
   covers: [cmd/fairlead, config, internal/kube/credential]
 - name: upgrade
   about: Upgrades from an earlier commit, and version skew
@@ -274,7 +274,7 @@ long:
   about: Connected clients of API servers that vanish, lose etcd or shut down, and risky uses of the endpoint commands
   estimatedMinutes: 6
   needs: [build, kube, nft, conntrack, ip]
-  packages: [test/announce]
+  packages: [test/simulated/announce]
   tests: ClientsLeaveFailedAPIServer|EndpointCommandsKeepClusterReachable
   covers: [internal/cli/endpoint, internal/proxy/disconnect.go, internal/proxy/health, internal/dataplane/layer4/nftables]
 - name: endpoint
@@ -441,7 +441,7 @@ long:
   about: The provider SDK, also over its webhook, and the example providers
   sharesMachine: true
   needs: [build, kube]
-  packages: [test/providers, sdk/providertest]
+  packages: [test/simulated/providers, sdk/providertest]
   covers: [sdk, examples/foo-provider, examples/fks-provider, internal/manager/backend/provider]
 - name: haproxy
   about: The HAProxy provider, also on two hosts

@@ -12,7 +12,7 @@ import (
 )
 
 // The generated files must contain every object of config/default and config/rbac/cluster-api.
-// test/install checks that those directories are themselves complete.
+// test/simulated/install checks that those directories are themselves complete.
 func TestComponentsIncludeAllManifests(t *testing.T) {
 	t.Chdir("../..")
 	addon, proxies, err := loadObjects()

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// guestEnv is set by TestCgroupV2 in test/kernel.
+	// guestEnv is set by TestCgroupV2 in test/simulated/kernel.
 	guestEnv = "FAIRLEAD_TEST_CGROUP_V2"
 	// cgroupLimit is small, because the guest is slow.
 	cgroupLimit = 128 << 20

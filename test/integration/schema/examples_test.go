@@ -22,14 +22,14 @@ func read(t *testing.T, elem ...string) string {
 }
 
 // testExamples checks that the API server accepts the top-level examples with strict validation.
-// The Cluster API examples need more CRDs; see test/providers and test/integration/manager.
+// The Cluster API examples need more CRDs; see test/simulated/providers and test/integration/manager.
 func testExamples(t *testing.T, h *hub) {
 	files, err := examples.Manifests.ReadDir(".")
 	kubetest.Must(t, err)
 	for _, file := range files {
 		t.Run(file.Name(), func(t *testing.T) {
 			for _, u := range parseAll(t, read(t, "../../../examples", file.Name())) {
-				// Remove the dual-stack fields, because this API server is single-stack. test/faults
+				// Remove the dual-stack fields, because this API server is single-stack. test/simulated/faults
 				// covers them.
 				unstructured.RemoveNestedField(u.Object, "spec", "ipFamilyPolicy")
 				unstructured.RemoveNestedField(u.Object, "spec", "ipFamilies")

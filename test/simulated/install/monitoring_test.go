@@ -207,7 +207,7 @@ func testDocumented(t *testing.T, exported exposition, of map[string]string) {
 		return
 	}
 	if old != table {
-		t.Errorf("%s is out of date; run go test -tags long ./test/install -update. Want:\n%s", page, table)
+		t.Errorf("%s is out of date; run go test -tags long ./test/simulated/install -update. Want:\n%s", page, table)
 	}
 }
 

@@ -60,7 +60,7 @@ func TestEveryFaultHasFailoverTime(t *testing.T) {
 }
 
 func TestUsersReadTheSameTables(t *testing.T) {
-	page, err := os.ReadFile("../../docs/concepts/health.md")
+	page, err := os.ReadFile("../../../docs/concepts/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,7 @@ func startEnvoy(t *testing.T) layer7.Server {
 
 	bootstrap := filepath.Join(dir, "envoy.json")
 	check(t, os.WriteFile(bootstrap, envoy.Bootstrap(dir), 0o600))
-	command := exec.Command("../../bin/envoy", "--config-path", bootstrap, "--disable-hot-restart", "--concurrency", "2", "--log-level", "critical")
+	command := exec.Command("../../../bin/envoy", "--config-path", bootstrap, "--disable-hot-restart", "--concurrency", "2", "--log-level", "critical")
 	command.Stderr = t.Output()
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := command.Start(); err != nil {

@@ -128,7 +128,7 @@ func isUnchanged(t *testing.T, file string) bool {
 // translateExamples returns the hub objects for the Services and Ingresses of the unchanged examples. The golden
 // cases stand in for those of Gateway API.
 func (b *baselineCheck) translateExamples(t *testing.T) (written []runtime.Object) {
-	repository := os.DirFS("../..")
+	repository := os.DirFS("../../..")
 	check(t, fs.WalkDir(repository, "examples", func(file string, _ fs.DirEntry, err error) error {
 		if err != nil || path.Ext(file) != ".yaml" || !isUnchanged(t, file) {
 			return err

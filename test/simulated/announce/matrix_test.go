@@ -174,7 +174,7 @@ func (e env) exposeBoth(name string) []traffic.Route {
 }
 
 // TestFaultMatrix applies faults in turn to the owner of an address, in a pool of two proxies.
-// Stopped processes and partitions belong to test/soak.
+// Stopped processes and partitions belong to test/simulated/soak.
 func TestFaultMatrix(t *testing.T) {
 	groups := map[string]struct {
 		faults []matrixFault

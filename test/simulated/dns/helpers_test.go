@@ -87,7 +87,7 @@ func write(t *testing.T, dir, name, content string) string {
 
 // example returns an example manifest after replacing pairs of strings.
 func example(t *testing.T, name string, replacements ...string) string {
-	b, err := os.ReadFile("../../examples/" + name)
+	b, err := os.ReadFile("../../../examples/" + name)
 	kubetest.Must(t, err)
 	return strings.NewReplacer(replacements...).Replace(string(b))
 }

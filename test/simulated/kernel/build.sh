@@ -2,7 +2,7 @@
 # Builds bin/kernel: Debian's Linux 6.1 and an initramfs for it. The kernel is extracted into the
 # cache, and is not installed. To get a newer revision, delete that directory.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 export PATH=$PATH:/usr/sbin:/sbin
 out=$PWD/bin/kernel cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/linux-6.1
 
@@ -29,7 +29,7 @@ release=$(ls "$cache/lib/modules")
 # The initramfs has only the modules that mount the host's files. The guest loads the others from there.
 root=$work/root
 mkdir -p "$out" "$root"/{dev,host,modules,proc,run,sys}
-install test/kernel/init.sh "$root/init"
+install test/simulated/kernel/init.sh "$root/init"
 install "$cache/bin/busybox" "$root"
 ln -s "$cache" "$root/kernel"
 install /dev/stdin "$root/modprobe" <<'END'

@@ -105,7 +105,7 @@ func TestMigrationFromMetalLB(t *testing.T) {
 // guideBlock returns the first code block of the migration guide that contains part.
 func guideBlock(t *testing.T, part string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../docs/guides/migrate.md")
+	guide, err := os.ReadFile("../../../docs/guides/migrate.md")
 	kubetest.Must(t, err)
 	for _, m := range regexp.MustCompile("(?s)```[a-z]*\n(.*?)```").FindAllStringSubmatch(string(guide), -1) {
 		if strings.Contains(m[1], part) {

@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	examplesDir = "../../examples/"
+	examplesDir = "../../../examples/"
 	// exampleName is the name of the LoadBalancer in each Cluster API example.
 	exampleName = "my-cluster-api"
 )
@@ -39,7 +39,7 @@ func testExamples(t *testing.T, h *hub, cloud string) {
 	f := &fooFixture{hub: h, t: t, control: cloud}
 	f.set(balancer.Settings{ApplyDelay: "0s"})
 	h.installCRD(t, kubetest.ClusterAPICRD(t, "kubeadmcontrolplanes"))
-	h.installCRD(t, kubetest.Parse(t, readFile(t, "../../internal/model/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
+	h.installCRD(t, kubetest.Parse(t, readFile(t, "../../../internal/model/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
 	h.startSecondProvider(t, "OtherLoadBalancer")
 	for _, n := range []byte{240, 241} {
 		defer serveAt(t, netip.AddrPortFrom(h.Address(n), 6443)).Close()
