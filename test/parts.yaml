@@ -152,7 +152,7 @@ long:
 - name: http-neighbors
   about: Clients and backends that fill Envoy's memory
   needs: [build, envoy, ip, pgrep]
-  packages: [test/neighbors]
+  packages: [test/simulated/envoymemory]
   covers: *buffers
 - name: simulation
   about: Random faults on a fake clock

@@ -69,7 +69,7 @@ func TestCgroupV2(t *testing.T) {
 		// On a host this small, the kernel's own limit for all TCP sockets would be reached first.
 		"echo 770000 1027000 1540000 >/proc/sys/net/ipv4/tcp_mem",
 		fmt.Sprintf("cd %q", root),
-		"FAIRLEAD_TEST_CGROUP_V2=1 " + buildTests(t, "test/neighbors", "long"),
+		"FAIRLEAD_TEST_CGROUP_V2=1 " + buildTests(t, "test/simulated/envoymemory", "long"),
 	}, "\n")
 
 	// Envoy needs a newer CPU than the default.

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// The limit on buffers depends on these reports. The package test/neighbors fills Envoy's memory.
+// The limit on buffers depends on these reports. The package test/simulated/envoymemory fills Envoy's memory.
 func TestEnvoyReportsLongRequests(t *testing.T) {
 	e := newEnvoyEnv(t, 199)
 	secure := e.backend("secure", lb.Backend{TLS: true})

@@ -1,6 +1,6 @@
 //go:build long
 
-package neighbors
+package envoymemory
 
 import (
 	"context"
