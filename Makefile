@@ -53,7 +53,7 @@ check-results: ## Fail unless every long part has passed at SINCE=<commit> or la
 	@go run ./hack/parts check -since '$(SINCE)'
 
 check: ## Run linters, and verify that go.mod and generated files are up to date
-	@for m in . api bootstrap hack/thirdparty/conformance hack/thirdparty/kine hack/thirdparty/oauth2proxy providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
+	@for m in . api bootstrap hack/thirdparty/conformance hack/thirdparty/kine hack/thirdparty/oauth2proxy providers/aws test/real/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	@hack/lint.sh
@@ -90,12 +90,12 @@ bench: build kube ## Benchmark the hub; test/bench/README.md lists the other ben
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/hub $(ARGS); one=$$?; go run ./test/bench/hub -scale $(ARGS) && exit $$one
 
 cluster-images: build dist envoy helm
-	@test/cluster/build.sh
+	@test/real/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
 # CLUSTERS has the form "<name>=<nodes>[:cilium|:cilium-ebpf|:nat] ...".
 clusters: cluster-images $(if $(findstring :cilium,$(CLUSTERS)),cilium) ## Start local kubeadm clusters and open a shell (needs root); accepts CLUSTERS
-	@go run ./test/cluster/shell $(CLUSTERS)
+	@go run ./test/real/cluster/shell $(CLUSTERS)
 
 ##@ Develop
 

@@ -25,7 +25,7 @@ cd "$prefix/checkout"
 export GOLANGCI_LINT_CACHE=$prefix/cache
 
 status=0
-for module in . api bootstrap providers/aws test/capi; do
+for module in . api bootstrap providers/aws test/real/capi; do
   (cd $module && "$linter" run "$@") || status=1
 done
 exit $status

@@ -21,7 +21,7 @@ e2e:
 - name: cluster
   about: The README's installation, Services, Ingresses and Gateways on kubeadm clusters
   needs: [cluster-images, conformance-suite, pebble, dehydrated, curl, jq]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
 - name: dataplane
   about: The layer 4 data planes, and the other nftables tables
   needs: [nft, conntrack, ethtool, ip]
@@ -227,7 +227,7 @@ long:
   about: The getting-started guide, and the trial beside MetalLB
   sharesMachine: true
   needs: [cluster-images, metallb, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: QuickStart|BesideMetalLB
   covers: [charts, internal/install, internal/cli/check, internal/cli/command, internal/model/source/serviceclaim,
     docs/getting-started.md, docs/guides/trial.md]
@@ -254,20 +254,20 @@ long:
   about: Refused rollbacks and removals, with Helm 3.14 and 4
   sharesMachine: true
   needs: [cluster-images, oldest-helm]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: Rollback
   covers: [charts, cmd/fairlead/hook.go, internal/install]
 - name: envoy-upgrade
   about: Replacing Envoy under traffic
   sharesMachine: true
   needs: [cluster-images, openssl, pgrep]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: EnvoyUpgrade
   covers: [internal/dataplane/layer7/envoy, config/proxy-envoy, cmd/fairlead/envoy.go]
 - name: node-lifecycle
   about: Drains, reboots and the placement of proxies on the hub's nodes
   needs: [cluster-images]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: NodeLifecycle
   covers: [internal/app, internal/model/placement, internal/manager/controller/proxyplacement, config/proxy]
 - name: api-servers
@@ -281,7 +281,7 @@ long:
   about: A kubeadm cluster behind "endpoint create", and a takeover from keepalived and, if it is on PATH, kube-vip
   estimatedMinutes: 15
   needs: [cluster-images, systemctl, keepalived, haproxy, conntrack]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: EndpointWithoutClusterAPI|TakeOverVirtualIP
   covers: [internal/cli/endpoint, internal/cli/migrate/controlplane.go, internal/announce/probe.go,
     docs/guides/control-plane-kubeadm.md, docs/guides/migrate-control-plane.md]
@@ -289,7 +289,7 @@ long:
   about: A pool of static Pods that returns from a power cut without the hub, and a proxy under systemd
   sharesMachine: true
   needs: [cluster-images, systemctl, pgrep]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: ColdStartWithoutHub|ProxyUnderSystemd
   covers: [config/static-pod, config/systemd, cmd/fairlead/proxy_join.go, internal/install/host.go, internal/announce,
     internal/proxy/checkpoint, docs/guides/control-plane-proxies.md]
@@ -297,14 +297,14 @@ long:
   about: Serving from the checkpoint while the hub's control plane stays off
   sharesMachine: true
   needs: [cluster-images]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: PowerCut
   covers: [examples/power-cut, docs/guides/power-cut.md, internal/proxy/checkpoint]
 - name: oldest
   about: The oldest supported Kubernetes, Helm and Gateway API
   sharesMachine: true
   needs: [kube, oldest, curl, openssl]
-  packages: [test/integration/schema, test/cluster]
+  packages: [test/integration/schema, test/real/cluster]
   tests: OldestVersions
   covers: [charts, config/crd, config/rbac, internal/kube/minversion, hack/thirdparty/oldest.sh]
 - name: release
@@ -312,7 +312,7 @@ long:
   estimatedMinutes: 20
   # The test's network has no module proxy, so the prerequisites build each module once.
   needs: [cluster-images, release-tools, plugins, components, aws-image, haproxy-image, bootstrap, curl, jq, openssl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: ^TestRelease$
   covers: [.goreleaser.yaml, hack/release.sh, hack/thirdparty/release-tools.sh, hack/components, hack/image, cmd/kubectl-fairlead,
     internal/cli, docs/guides/verify-a-release.md]
@@ -322,14 +322,14 @@ long:
   about: Services with real kubelets and kube-proxy, and the diagnostics
   sharesMachine: true
   needs: [cluster-images, conntrack, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/layer4/hybrid, internal/dataplane/proxyproto,
     internal/proxy/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
   sharesMachine: true
   needs: [cluster-images, conformance-suite, oauth2-proxy, chromium, prometheus, curl, jq]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: HostPortsStayPrivate|OAuth2Proxy|MigrateWholeCluster|NodePortBypass|TenantTraffic
   covers: [internal/model/source/ingressnginx, internal/agent/source/ingress, internal/cli/migrate, internal/dataplane/layer7/access,
     internal/dataplane/host/hostports, internal/telemetry, docs/guides/migrate-ingress-nginx.md, docs/guides/protect-node-ports.md]
@@ -337,14 +337,14 @@ long:
   about: Gateway API's conformance suite, on the standard channel
   sharesMachine: true
   needs: [cluster-images, conformance-suite]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: ^TestConformance$
   covers: &gateway [internal/agent/source/gateway, internal/agent/routing, internal/kube/gatewayapi, hack/thirdparty/conformance]
 - name: conformance-experimental
   about: The same suite on the experimental channel
   sharesMachine: true
   needs: [cluster-images, conformance-suite]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: ExperimentalConformance
   covers: *gateway
 - name: services
@@ -352,55 +352,55 @@ long:
   sharesMachine: true
   estimatedMinutes: 15
   needs: [cluster-images, services-suite, dnsmasq]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: UpstreamLoadBalancers
   covers: [internal/agent/source/service, internal/proxy/health, hack/thirdparty/services]
 - name: cilium
   about: Cilium, with and without kube-proxy
   needs: [cluster-images, cilium, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: TestCilium
   covers: [internal/dataplane/host/ebpf, internal/dataplane/host/hostaddr, internal/dataplane/host/hostports, hack/thirdparty/cilium]
 - name: ipv6
   about: A node without an IPv4 address
   sharesMachine: true
   needs: [cluster-images, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: IPv6Only
   covers: [internal/announce/layer2, internal/dataplane/host/hostaddr]
 - name: cloud-hub
   about: A hub behind another load balancer
   sharesMachine: true
   needs: [cluster-images, metallb, haproxy, curl, openssl, pgrep]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: HubBehind
   covers: [internal/manager/controller/externallb, examples/cloud-hub, docs/guides/cloud-hub.md]
 - name: tunnel-clusters
   about: The tunnel guide on clusters behind NAT
   sharesMachine: true
   needs: [cluster-images, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: TunnelClusters
   covers: *tunnel
 - name: tunnel-conformance
   about: Gateway API's conformance suite through a tunnel
   sharesMachine: true
   needs: [cluster-images, conformance-suite, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: TunnelConformance
   covers: [internal/tunnel/connector, internal/agent/tunnel/aliases]
 - name: slow-api
   about: The guides with slow and failing API servers; FAIRLEAD_API_FAULT_SEED selects other faults, and 0 none
   sharesMachine: true
   needs: [cluster-images, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: SlowAPIServers
   covers: [internal/kube/apiretry, internal/install]
 - name: neighbors
   about: cert-manager and external-dns
   sharesMachine: true
   needs: [cluster-images, neighbors, pebble, named, openssl, curl]
-  packages: [test/cluster]
+  packages: [test/real/cluster]
   tests: CertManager|ExternalDNS|TenantCertificate
   covers: [internal/agent/source/ingress, internal/proxy/certificates, hack/thirdparty/neighbors]
 
@@ -409,7 +409,7 @@ long:
   about: Cluster API's controllers, clusterctl, and a kubeadm cluster from start to end
   estimatedMinutes: 25
   needs: [cluster-images, kube, capi, clusterctl, components, conntrack, haproxy, openssl]
-  packages: [test/capi]
+  packages: [test/real/capi]
   covers: [internal/model/capi, internal/kube/capi, internal/model/targetstate, internal/manager/controller/capi,
     internal/manager/controller/autojoin, internal/agent/source/machine, docs/guides/control-plane-endpoint.md,
     docs/guides/join.md, docs/guides/management-cluster.md, docs/guides/haproxy.md]
@@ -417,7 +417,7 @@ long:
   about: Source ranges from a Cluster, and a takeover by rollout from keepalived and, if it is on PATH, kube-vip
   estimatedMinutes: 18
   needs: [cluster-images, kube, capi, conntrack, keepalived, haproxy, curl]
-  packages: [test/capi]
+  packages: [test/real/capi]
   tests: ControlPlaneSourceRanges|TakeOverVirtualIP
   covers: [internal/model/capi/machines, internal/manager/controller/capi/clusterendpoint, internal/announce/probe.go,
     docs/guides/control-plane-endpoint.md, docs/guides/migrate-control-plane.md]
@@ -426,7 +426,7 @@ long:
   sharesMachine: true
   estimatedMinutes: 25
   needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
-  packages: [test/capi]
+  packages: [test/real/capi]
   tests: ClusterOnVSphere
   covers: [internal/model/capi, internal/kube/capi, internal/manager/controller/capi, internal/manager/controller/dns,
     examples/cluster-api/recipes, hack/thirdparty/capv]
@@ -434,7 +434,7 @@ long:
   about: Clusters from Cluster API Provider AWS, with an AWS emulator
   sharesMachine: true
   needs: [cluster-images, kube, capi, capa, aws-provider, moto, conntrack]
-  packages: [test/capi]
+  packages: [test/real/capi]
   tests: ClusterOnAWS
   covers: [internal/manager/controller/capi, sdk, providers/aws, examples/cluster-api/recipes/aws, hack/thirdparty/capa]
 - name: providers
@@ -459,7 +459,7 @@ long:
   about: fairlead-bootstrap on real nodes
   sharesMachine: true
   needs: [cluster-images, bootstrap, named, conntrack]
-  packages: [test/bootstrap]
+  packages: [test/real/bootstrap]
   covers: [bootstrap, internal/apiproxy, examples/bootstrap]
 - name: bootstrap-clouds
   about: fairlead-bootstrap against cloud emulators

@@ -26,7 +26,7 @@ var sharedDependencies = map[string][]string{
 	"hack/thirdparty/capi/go.mod":        baseDependencies,
 	"hack/thirdparty/clusterctl/go.mod":  baseDependencies,
 	"providers/aws/go.mod":               nil,
-	"test/capi/go.mod":                   append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
+	"test/real/capi/go.mod":              append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
 }
 
 // baseDependencies are the shared modules that do not depend on Kubernetes.

@@ -8,7 +8,7 @@ bench-aws: kube moto helm aws-provider
 # Measure failed requests during control plane changes, the time to an endpoint, and scaling to 100 Clusters (needs root).
 bench-capi: build kube capi
 	@hack/deps.sh nft
-	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
+	go -C test/real/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
 bench-fleet: QUICK = $(filter -quick,$(ARGS))
 # Measure 1,000 tenants in 10 pools, 100 hub nodes and 5,000 HTTPS hosts (needs root); ARGS=-quick uses small sizes.

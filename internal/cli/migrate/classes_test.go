@@ -195,7 +195,7 @@ func TestIngressesTiedToABlockedHostDoNotMove(t *testing.T) {
 
 // TestCheckMovesTheClusterOfTheGuide uses the manifests that TestMigrateWholeCluster moves on real clusters.
 func TestCheckMovesTheClusterOfTheGuide(t *testing.T) {
-	text, err := os.ReadFile("../../../test/cluster/testdata/whole-cluster.yaml")
+	text, err := os.ReadFile("../../../test/real/cluster/testdata/whole-cluster.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

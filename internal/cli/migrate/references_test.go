@@ -11,7 +11,7 @@ import (
 
 // TestCheckBlocksNoPopularIngress uses the manifests that TestPopularIngresses serves on real clusters.
 func TestCheckBlocksNoPopularIngress(t *testing.T) {
-	objects, err := ReadFiles([]string{"../../../test/cluster/testdata/popular"}, nil)
+	objects, err := ReadFiles([]string{"../../../test/real/cluster/testdata/popular"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

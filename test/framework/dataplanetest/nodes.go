@@ -22,7 +22,7 @@ const (
 const nodePort, ignoredNodePort = 30080, 30443
 
 // serviceRules imitate kube-proxy. They translate the load balancer addresses, nodePort and the probe address
-// to the node's own. test/cluster covers the real kube-proxy.
+// to the node's own. test/real/cluster covers the real kube-proxy.
 const serviceRules = `
 table inet services {
 	chain services {

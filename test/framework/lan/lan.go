@@ -135,7 +135,7 @@ func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
 			return nil, err
 		}
 	}
-	server, err := testkit.Build(ctx, "test/cluster/testpod")
+	server, err := testkit.Build(ctx, "test/real/cluster/testpod")
 	if err != nil {
 		return nil, err
 	}

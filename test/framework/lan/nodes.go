@@ -29,7 +29,7 @@ func nodeHostNumber(n int) int { return 20 + n }
 // AddNodes starts the hosts node-1 to node-n on the proxies' subnet. They accept directly forwarded
 // connections, and answer through the Router.
 func (l *Lab) AddNodes(ctx context.Context, n int) error {
-	server, err := testkit.Build(ctx, "test/cluster/testpod")
+	server, err := testkit.Build(ctx, "test/real/cluster/testpod")
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func TestVirtualIPTakeover(t *testing.T) {
 	e.Switch.Link("node", node, "lan0")
 	e.Switch.AddToBridge("lan0", "node")
 	node.Address("lan0", "10.1.0.60/20", "10.1.2.2/32")
-	server, err := testkit.Build(e.ctx, "test/cluster/testpod")
+	server, err := testkit.Build(e.ctx, "test/real/cluster/testpod")
 	e.must(err)
 	_, err = e.Run(node, "node", "/usr/bin/env", "HOSTNAME=node", server, "serve")
 	e.must(err)

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestPowerDNS publishes names in a real server. TestClusterOnVSphere in test/capi adds cert-manager.
+// TestPowerDNS publishes names in a real server. TestClusterOnVSphere in test/real/capi adds cert-manager.
 func TestPowerDNS(t *testing.T) {
 	t.Parallel()
 	const host = "my-cluster.default.example.com"

@@ -61,7 +61,7 @@ func startHub(t *testing.T) string {
 	t.Helper()
 	s := settings{
 		Fairlead:         kubetest.Build(t, "cmd/fairlead"),
-		TestPod:          kubetest.Build(t, "test/cluster/testpod"),
+		TestPod:          kubetest.Build(t, "test/real/cluster/testpod"),
 		ProxyKubeconfigs: map[node]string{},
 	}
 

@@ -88,7 +88,7 @@ func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 	}
 }
 
-// The nftables table "nodeports" simulates kube-proxy. TestSingleNode in test/cluster uses the real
+// The nftables table "nodeports" simulates kube-proxy. TestSingleNode in test/real/cluster uses the real
 // kube-proxy.
 func TestTargetOnProxyHost(t *testing.T) {
 	for name, f := range families {

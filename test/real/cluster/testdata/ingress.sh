@@ -1,0 +1,10 @@
+# Switches the installation to one shared Ingress address, as docs/guides/ingress.md does.
+set -euo pipefail
+hub() { kubectl --context hub "$@"; }
+
+bash test/real/cluster/testdata/enable-ingress.sh
+hub apply -f examples/shared-ingress.yaml
+for c in hub tenant; do
+  hub patch tenant ${c/hub/local} --type merge -p '{"spec":{"hostnames":["'$c'.example.com","acme.'$c'.example.com"]}}'
+  kubectl --context $c expose deployment web --name shop --port 80 --target-port http
+done
