@@ -57,7 +57,7 @@ check: ## Run linters, and verify that go.mod and generated files are up to date
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	@hack/lint.sh
-	$(BIG) go -C hack/thirdparty/kube vet ./...
+	$(BIG) go -C test/framework/kube vet ./...
 	go -C hack/image vet .
 	command -v actionlint >/dev/null || PATH="$$PATH:$$(hack/thirdparty/conda.sh actionlint 1.7.12 actionlint)"; actionlint .github/workflows/*.yaml
 

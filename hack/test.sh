@@ -29,7 +29,7 @@ unit() {
     # The scenario mostly waits, so it runs beside the other packages.
     stream . -count=1 "$@" "$scenario_package" $uncached &
     local waiting=$! failed=0 dir packages
-    for dir in . api hack/thirdparty/kube providers/aws bootstrap; do
+    for dir in . api test/framework/kube providers/aws bootstrap; do
       packages=$(tested "$dir" | awk '{print $1}' | grep -vxF -e "$others" -e "$uncached") || failed=1
       stream "$dir" -p 3 -parallel 4 "$@" $packages || failed=1
     done

@@ -214,7 +214,7 @@ long:
   about: Comparisons with real kube-proxy, MetalLB and Contour
   needs: [build, kube, metallb, contour, envoy, nft, conntrack]
   packages: [test/simulated/differential]
-  covers: [internal/manager/backend/contour, internal/manager/backend/service, hack/thirdparty/kube, docs/guides/migrate.md]
+  covers: [internal/manager/backend/contour, internal/manager/backend/service, test/framework/kube, docs/guides/migrate.md]
 - name: dns
   about: Real DNS and DHCP servers
   sharesMachine: true

@@ -18,7 +18,7 @@ var sharedDependencies = map[string][]string{
 	"api/go.mod":                         nil,
 	"bootstrap/go.mod":                   nil,
 	"hack/thirdparty/conformance/go.mod": nil,
-	"hack/thirdparty/kube/go.mod":        nil,
+	"test/framework/kube/go.mod":         nil,
 	"hack/thirdparty/neighbors/go.mod":   nil,
 	"hack/thirdparty/services/go.mod":    nil,
 	"hack/thirdparty/metallb/go.mod":     baseDependencies,

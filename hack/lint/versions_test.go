@@ -38,10 +38,10 @@ require (
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := mismatches(ours, kubes, "hack/thirdparty/kube/go.mod")
+	got := mismatches(ours, kubes, "test/framework/kube/go.mod")
 	if len(got) != 2 ||
-		!strings.HasPrefix(got[0], "golang.org/x/net is v0.50.0 in go.mod and v0.51.0 in hack/thirdparty/kube/go.mod: ") ||
-		!strings.HasPrefix(got[1], "k8s.io/api is v0.37.2 in go.mod and v0.37.1 in hack/thirdparty/kube/go.mod: ") {
+		!strings.HasPrefix(got[0], "golang.org/x/net is v0.50.0 in go.mod and v0.51.0 in test/framework/kube/go.mod: ") ||
+		!strings.HasPrefix(got[1], "k8s.io/api is v0.37.2 in go.mod and v0.37.1 in test/framework/kube/go.mod: ") {
 		t.Errorf("got %q, want mismatches for golang.org/x/net and k8s.io/api", got)
 	}
 }

@@ -75,7 +75,7 @@ func load(repository fs.FS, tier string) ([]*part, error) {
 			return nil, err
 		}
 		for _, need := range p.Needs {
-			p.frameworks = append(p.frameworks, "hack/thirdparty/"+need, "hack/thirdparty/"+need+".sh")
+			p.frameworks = append(p.frameworks, "hack/thirdparty/"+need, "hack/thirdparty/"+need+".sh", "test/framework/"+need)
 		}
 		for _, dir := range p.Packages {
 			partsByDir[dir] = append(partsByDir[dir], p)

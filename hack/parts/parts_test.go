@@ -117,7 +117,7 @@ func TestChangesSelectParts(t *testing.T) {
 		"test/framework/netns/netns.go":     "general special",
 		"test/framework/lan/lan_test.go":    "",
 		"test/framework/browser/browser.go": "",
-		"hack/thirdparty/kube/go.mod":       "special",
+		"test/framework/kube/go.mod":        "special",
 	} {
 		if got := strings.Join(namesOf(selectAffected(parts, []string{file})), " "); got != want {
 			t.Errorf("a change to %s selects %q, want %q", file, got, want)

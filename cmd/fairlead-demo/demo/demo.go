@@ -17,7 +17,7 @@ import (
 type Options struct {
 	// Binary is the path of the fairlead binary.
 	Binary string
-	// KubeBinary is the path of the Kubernetes control plane binary built from hack/thirdparty/kube. It defaults
+	// KubeBinary is the path of the Kubernetes control plane binary built from test/framework/kube. It defaults
 	// to $FAIRLEAD_KUBE or bin/kube.
 	KubeBinary string
 	// Dataplane names the data plane that the proxies use. It defaults to builtin. Other data planes

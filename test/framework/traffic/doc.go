@@ -6,6 +6,6 @@
 // from an unexpected Pod as a failure. A window also fails if the generator fell below its rate or
 // stalled, because it could then have missed an outage.
 //
-// Backends must respond like the simulated Pods of hack/thirdparty/kube/hollow, with JSON that names the
+// Backends must respond like the simulated Pods of test/framework/kube/hollow, with JSON that names the
 // cluster, namespace, Pod and node.
 package traffic

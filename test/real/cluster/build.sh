@@ -26,7 +26,7 @@ if ! type kubeadm kubelet kubectl kube-{apiserver,controller-manager,scheduler,p
 fi
 version=$(kubeadm version -o short | grep -oE '^v[0-9.]+')
 
-stamp=$({ type -P kubeadm; echo "$version"; cat test/real/cluster/{build.sh,testdata/nginx.conf,testpod/*} hack/thirdparty/{kube/go.mod,envoy.sh}; } | cksum)
+stamp=$({ type -P kubeadm; echo "$version"; cat test/real/cluster/{build.sh,testdata/nginx.conf,testpod/*} test/framework/kube/go.mod hack/thirdparty/envoy.sh; } | cksum)
 [ "$(cat "$out/stamp" 2>/dev/null)" != "$stamp" ] || exit 0
 echo "building the images of Kubernetes $version"
 rm -rf "$out"
@@ -77,7 +77,7 @@ pack node kube-proxy "$version"
 add bin/envoy
 pack node envoy 1
 
-go build -C hack/thirdparty/kube -ldflags=-s -o "$root/bin/etcd-server" go.etcd.io/etcd/server/v3
+go build -C test/framework/kube -ldflags=-s -o "$root/bin/etcd-server" go.etcd.io/etcd/server/v3
 add sh
 install /dev/stdin "$root/bin/etcd" <<'END'
 #!/bin/sh

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"fairlead.dev/fairlead/hack/thirdparty/kube/hollow"
+	"fairlead.dev/fairlead/test/framework/kube/hollow"
 )
 
 // runHollowNodes simulates all nodes of one cluster.

@@ -36,7 +36,7 @@ import (
 	"k8s.io/kubernetes/pkg/controller/tainteviction"
 	"k8s.io/kubernetes/pkg/serviceaccount"
 
-	"fairlead.dev/fairlead/hack/thirdparty/kube/scheduler"
+	"fairlead.dev/fairlead/test/framework/kube/scheduler"
 )
 
 // defaultControllers run unless --controllers is set. All but the scheduler are upstream

@@ -1,4 +1,4 @@
-module fairlead.dev/fairlead/hack/thirdparty/kube
+module fairlead.dev/fairlead/test/framework/kube
 
 go 1.27.0
 
