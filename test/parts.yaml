@@ -399,10 +399,10 @@ long:
 - name: neighbors
   about: cert-manager and external-dns
   sharesMachine: true
-  needs: [cluster-images, neighbors, pebble, named, openssl, curl]
+  needs: [cluster-images, addons, pebble, named, openssl, curl]
   packages: [test/real/cluster]
   tests: CertManager|ExternalDNS|TenantCertificate
-  covers: [internal/agent/source/ingress, internal/proxy/certificates, hack/thirdparty/neighbors]
+  covers: [internal/agent/source/ingress, internal/proxy/certificates, hack/thirdparty/addons]
 
 # Cluster API, providers and bootstrap
 - name: capi
@@ -425,7 +425,7 @@ long:
   about: Clusters from Cluster API Provider vSphere, with a vCenter simulator
   sharesMachine: true
   estimatedMinutes: 25
-  needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, neighbors, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
+  needs: [cluster-images, kube, capi, capv, capa, aws-provider, moto, addons, pdns_server, sqlite3, pebble, conntrack, curl, openssl]
   packages: [test/real/capi]
   tests: ClusterOnVSphere
   covers: [internal/model/capi, internal/kube/capi, internal/manager/controller/capi, internal/manager/controller/dns,

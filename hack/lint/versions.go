@@ -19,7 +19,7 @@ var sharedDependencies = map[string][]string{
 	"bootstrap/go.mod":                   nil,
 	"hack/thirdparty/conformance/go.mod": nil,
 	"test/framework/kube/go.mod":         nil,
-	"hack/thirdparty/neighbors/go.mod":   nil,
+	"hack/thirdparty/addons/go.mod":      nil,
 	"hack/thirdparty/services/go.mod":    nil,
 	"hack/thirdparty/metallb/go.mod":     baseDependencies,
 	"hack/thirdparty/kine/go.mod":        baseDependencies,

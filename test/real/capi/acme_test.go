@@ -38,7 +38,7 @@ func (l *lab) startACME() *acmeAuthority {
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout pebble.key -out pebble.crt \
 			-subj /CN=pebble -addext subjectAltName=IP:127.0.0.1`)
 	l.sh(`kubectl apply --server-side -k config/rbac/dns
-		kubectl apply --server-side -f bin/neighbors/crd
+		kubectl apply --server-side -f bin/addons/crd
 		kubectl wait crd --all --for=condition=Established
 		kubectl -n fairlead-system create secret generic fairlead-dns --from-literal=powerdns=key`)
 
@@ -49,7 +49,7 @@ func (l *lab) startACME() *acmeAuthority {
 		Env:  []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"},
 	})
 	kubetest.StartProcess(l.t, testkit.Command{
-		Name: "cert-manager", Path: filepath.Join(root(l.t), "bin", "neighbors", "cert-manager"),
+		Name: "cert-manager", Path: filepath.Join(root(l.t), "bin", "addons", "cert-manager"),
 		Args: []string{"--kubeconfig=" + l.Kubeconfig(), "--cluster-resource-namespace=default", "--dns01-recursive-nameservers=" + powerDNS},
 	})
 

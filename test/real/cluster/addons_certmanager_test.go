@@ -21,16 +21,16 @@ const (
 )
 
 // TestCertManager gets certificates from Pebble through HTTP-01 challenges, for hosts that redirect
-// to HTTPS and restrict access. hack/thirdparty/neighbors/README.md describes which parts of cert-manager run.
+// to HTTPS and restrict access. hack/thirdparty/addons/README.md describes which parts of cert-manager run.
 func TestCertManager(t *testing.T) {
-	tenant := setupNeighbors(t)
+	tenant := setupAddons(t)
 	root := tenant.startPebble()
 	tenant.startCertManager()
 
 	t.Cleanup(func() {
 		tenant.kubectl("delete --ignore-not-found secret basic-tls allowed-tls in-place-tls store-tls ingress-account gateway-account")
 	})
-	tenant.applyNeighborObjects("cert-manager.yaml",
+	tenant.applyAddonObjects("cert-manager.yaml",
 		"get clusterissuers,certificates,certificaterequests,orders -o wide",
 		"get challenges -o yaml",
 		"describe pods -l acme.cert-manager.io/http01-solver",
@@ -157,12 +157,12 @@ func (e env) startCertManager() {
 	e.t.Helper()
 	archive := filepath.Join(e.t.TempDir(), "acmesolver.tar")
 	e.on(client, fmt.Sprintf("tar -C %s --mode=755 -c acmesolver | bin/image -o %s -tag %s -entrypoint /acmesolver -user 65532",
-		neighborsDir, archive, acmeSolverImage))
+		addonsDir, archive, acmeSolverImage))
 	for _, node := range e.Nodes {
 		e.on(node, "ctr -n k8s.io images import "+archive)
 	}
 
-	startOnClient(e.t, "cert-manager", neighborsDir+"/cert-manager",
+	startOnClient(e.t, "cert-manager", addonsDir+"/cert-manager",
 		"--kubeconfig="+e.Kubeconfig,
 		"--cluster-resource-namespace=default",
 		"--acme-http01-solver-image="+acmeSolverImage,

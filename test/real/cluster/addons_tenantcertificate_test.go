@@ -17,14 +17,14 @@ func TestTenantCertificate(t *testing.T) {
 		manifest   = "<(sed s/prod-eu/tenant/ examples/cert-manager/tenant-certificate.yaml)"
 		agentInHub = "system:serviceaccount:tenant:fairlead-agent"
 	)
-	tenant := setupNeighbors(t)
+	tenant := setupAddons(t)
 	hub := env{tenant.hub, t, tenant.hub}
-	hub.installNeighborCRDs()
+	hub.installAddonCRDs()
 	hub.startBIND()
 	root := hub.startPebbleWithDNS(bind)
-	startOnClient(t, "cert-manager", neighborsDir+"/cert-manager",
+	startOnClient(t, "cert-manager", addonsDir+"/cert-manager",
 		"--kubeconfig="+hub.Kubeconfig, "--cluster-resource-namespace=default", "--dns01-recursive-nameservers="+bind)
-	hub.applyNeighborObjects("dns-issuer.yaml", "get clusterissuers,certificates,orders,challenges -A -o wide")
+	hub.applyAddonObjects("dns-issuer.yaml", "get clusterissuers,certificates,orders,challenges -A -o wide")
 
 	hub.kubectl(`patch tenant tenant --type merge -p '{"spec": {"hostnames": ["*.tenant.lb.example.com"]}}'`)
 	t.Cleanup(func() { hub.kubectl(`patch tenant tenant --type merge -p '{"spec": {"hostnames": null}}'`) })

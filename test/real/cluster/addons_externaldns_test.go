@@ -29,18 +29,18 @@ zone example.com { type primary; file "zone"; allow-update { key external-dns; }
 )
 
 // TestExternalDNS lets external-dns publish the addresses that Fairlead reports in a tenant cluster.
-// hack/thirdparty/neighbors/README.md describes which parts of external-dns run.
+// hack/thirdparty/addons/README.md describes which parts of external-dns run.
 func TestExternalDNS(t *testing.T) {
-	tenant := setupNeighbors(t)
+	tenant := setupAddons(t)
 	tenant.startBIND()
-	startOnClient(t, "external-dns", neighborsDir+"/external-dns",
+	startOnClient(t, "external-dns", addonsDir+"/external-dns",
 		"--kubeconfig="+tenant.Kubeconfig,
 		"--source=service", "--source=ingress", "--source=gateway-httproute",
 		"--domain-filter=example.com", "--policy=sync", "--txt-owner-id=tenant", "--interval=3s",
 		"--provider=rfc2136", "--rfc2136-host=127.0.0.1", "--rfc2136-port=53", "--rfc2136-zone=example.com", "--rfc2136-axfr",
 		"--rfc2136-tsig-keyname=external-dns", "--rfc2136-tsig-secret-alg=hmac-sha256", "--rfc2136-tsig-secret="+bindKey,
 	)
-	file := tenant.applyNeighborObjects("external-dns.yaml")
+	file := tenant.applyAddonObjects("external-dns.yaml")
 
 	run := func(name string, test func(e env)) {
 		t.Run(name, func(t *testing.T) { test(env{tenant.Cluster, t, tenant.hub}) })

@@ -14,19 +14,19 @@ import (
 	"fairlead.dev/fairlead/test/real/cluster"
 )
 
-// neighborsDir holds the output of `make neighbors`.
-const neighborsDir = "bin/neighbors"
+// addonsDir holds the output of `make addons`.
+const addonsDir = "bin/addons"
 
-const neighborsGatewayClass = `apply -f - <<END
+const addonsGatewayClass = `apply -f - <<END
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: fairlead}
 spec: {controllerName: fairlead.dev/gateway}
 END`
 
-// setupNeighbors returns the tenant cluster with the ClusterIP Service "shop". It leaves Envoy, the
+// setupAddons returns the tenant cluster with the ClusterIP Service "shop". It leaves Envoy, the
 // GatewayClass, and the CRDs of Gateway API and cert-manager installed.
-func setupNeighbors(t *testing.T) env {
+func setupAddons(t *testing.T) env {
 	t.Helper()
 	hub, tenant := setup(t)
 	if tenant.kubectl("get ingressclass fairlead --ignore-not-found -o name") == "" {
@@ -34,8 +34,8 @@ func setupNeighbors(t *testing.T) env {
 	}
 	hub.kubectl("-n fairlead-hosts wait daemonset/fairlead-envoy --for=jsonpath='{.status.numberReady}'=1 --timeout=2m")
 
-	tenant.installNeighborCRDs()
-	tenant.kubectl(neighborsGatewayClass)
+	tenant.installAddonCRDs()
+	tenant.kubectl(addonsGatewayClass)
 	tenant.kubectl("wait gatewayclass/fairlead --for=condition=Accepted --timeout=2m")
 
 	tenant.kubectl("expose deployment web --name shop --port 80 --target-port http")
@@ -43,9 +43,9 @@ func setupNeighbors(t *testing.T) env {
 	return tenant
 }
 
-func (e env) installNeighborCRDs() {
+func (e env) installAddonCRDs() {
 	e.t.Helper()
-	e.kubectl("apply --server-side -f %s/crd", neighborsDir)
+	e.kubectl("apply --server-side -f %s/crd", addonsDir)
 	e.eventually("the CRDs are established", func() error {
 		// kubectl fails instead of waiting if a CRD has no conditions yet.
 		_, err := e.tryKubectl("wait crd --all --for=condition=Established --timeout=30s")
@@ -58,11 +58,11 @@ func (e env) tryKubectl(args string) (string, error) {
 	return shell(client, "export KUBECONFIG="+e.Kubeconfig+"; kubectl "+args)
 }
 
-// applyNeighborObjects applies a file of testdata/neighbors until the test ends. If the test fails, it
+// applyAddonObjects applies a file of testdata/addons until the test ends. If the test fails, it
 // first logs the state of Fairlead, and the output of the additional kubectl commands.
-func (e env) applyNeighborObjects(name string, commands ...string) (file string) {
+func (e env) applyAddonObjects(name string, commands ...string) (file string) {
 	e.t.Helper()
-	file = filepath.Join("test/real/cluster/testdata/neighbors", name)
+	file = filepath.Join("test/real/cluster/testdata/addons", name)
 	e.t.Cleanup(func() { e.kubectl("delete --ignore-not-found --timeout=2m -f %s", file) })
 
 	e.t.Cleanup(func() {
