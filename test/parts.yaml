@@ -68,9 +68,9 @@ e2e:
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/simulated/soak]
 - name: demo
-  about: Features on the demo's clusters
+  about: A locked IngressClass, and a noisy tenant's HTTP requests
   needs: [build, kube, nft, envoy]
-  packages: [test/demo]
+  packages: [test/simulated/features, test/simulated/isolation]
 - name: schema
   about: The Helm charts
   needs: [kube, helm]
@@ -192,9 +192,9 @@ long:
   packages: [internal/agent]
   covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
 - name: demo
-  about: Large Services, noisy tenants and hosted control planes on the demo's clusters
+  about: The demo's keys and tour, large Services, noisy tenants, migration and hosted control planes
   needs: [build, kube, nft, envoy]
-  packages: [test/demo]
+  packages: [test/demo, test/simulated/features, test/simulated/isolation]
   covers: [cmd/fairlead-demo, internal/agent, internal/model/source, internal/proxy/certificates, docs/guides/hosted-control-planes.md,
     docs/guides/migrate.md]
 - name: kine

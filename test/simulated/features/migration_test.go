@@ -1,6 +1,6 @@
 //go:build long
 
-package demo
+package features
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build long
 
-package demo
+package features
 
 import (
 	"context"
@@ -114,7 +114,7 @@ func startHosting(t *testing.T) *hosting {
 }
 
 func (h *hosting) example(file string) []*unstructured.Unstructured {
-	text, err := os.ReadFile(filepath.Join("../../examples/hosted-control-planes", file))
+	text, err := os.ReadFile(filepath.Join("../../../examples/hosted-control-planes", file))
 	kubetest.Must(h, err)
 
 	var objects []*unstructured.Unstructured

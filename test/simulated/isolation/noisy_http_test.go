@@ -1,6 +1,6 @@
 //go:build e2e
 
-package demo
+package isolation
 
 import (
 	"context"
