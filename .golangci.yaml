@@ -224,14 +224,12 @@ linters:
         # The server and the plugin link no demo or test code.
         production:
           files:
-            - "${base-path}/cmd/fairlead/**"
-            - "${base-path}/cmd/kubectl-fairlead/**"
+            - "${base-path}/cmd/**"
             - "${base-path}/internal/**"
             - "${base-path}/sdk/**"
           deny:
             - pkg: fairlead.dev/fairlead/test
             - pkg: fairlead.dev/fairlead/examples
-            - pkg: fairlead.dev/fairlead/cmd/fairlead-demo/demo
         # Any client can import the API types.
         api:
           files:

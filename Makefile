@@ -17,7 +17,7 @@ endif
 ##@ Start here
 
 demo: build kube ## Run a hub, two tenant clusters and two proxies locally; ARGS=--check runs a short tour
-	$(BIG) go build -ldflags=-s -o bin/fairlead-demo ./cmd/fairlead-demo
+	$(BIG) go build -ldflags=-s -o bin/fairlead-demo ./test/demo
 	bin/fairlead-demo $(ARGS)
 
 test: build kube ## Run the unit tests, and one scenario through the whole system

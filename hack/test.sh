@@ -114,8 +114,8 @@ race_integration() {
 race_tour() {
   local dir=$PWD/bin/race
   rm -f "$dir"/report.*
-  CGO_ENABLED=1 go build -race -ldflags=-w -o "$dir/" ./cmd/fairlead ./cmd/fairlead-demo || exit
-  GORACE="log_path='$dir/report'" "$dir/fairlead-demo" --check || fail "the tour failed under the race detector"
+  CGO_ENABLED=1 go build -race -ldflags=-w -o "$dir/" ./cmd/fairlead ./test/demo || exit
+  GORACE="log_path='$dir/report'" "$dir/demo" --check || fail "the tour failed under the race detector"
   if cat "$dir"/report.* 2>/dev/null; then
     fail "the tour has data races; the reports are in $dir"
   fi

@@ -195,7 +195,7 @@ long:
   about: The demo's keys and tour, large Services, noisy tenants, migration and hosted control planes
   needs: [build, kube, nft, envoy]
   packages: [test/demo, test/simulated/features, test/simulated/isolation]
-  covers: [cmd/fairlead-demo, internal/agent, internal/model/source, internal/proxy/certificates, docs/guides/hosted-control-planes.md,
+  covers: [internal/agent, internal/model/source, internal/proxy/certificates, docs/guides/hosted-control-planes.md,
     docs/guides/migrate.md]
 - name: kine
   about: The demo's tour on the datastore of k3s

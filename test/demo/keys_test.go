@@ -1,6 +1,6 @@
 //go:build long
 
-package demo
+package main
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/cmd/fairlead-demo/demo"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 )
@@ -53,7 +52,7 @@ func TestKeys(t *testing.T) {
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	binary := kubetest.Build(t, "cmd/fairlead")
-	go func() { ended <- demo.Run(running, demo.Options{Binary: binary, Keys: keys, Out: out}) }()
+	go func() { ended <- Run(running, Options{Binary: binary, Keys: keys, Out: out}) }()
 	defer func() {
 		stop()
 		if err := <-ended; err != nil {

@@ -1,6 +1,6 @@
 //go:build long
 
-package demo
+package main
 
 import (
 	"context"
@@ -8,16 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/cmd/fairlead-demo/demo"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-func TestTourNftables(t *testing.T) { runTour(t, demo.Options{Dataplane: "nftables"}) }
+func TestTourNftables(t *testing.T) { runTour(t, Options{Dataplane: "nftables"}) }
 
 // TestTourOnKine stores the hub and the tenants in SQLite, as k3s does.
 func TestTourOnKine(t *testing.T) {
 	dir := t.TempDir()
-	runTour(t, demo.Options{KubeBinary: "../../bin/kine/kube", Dir: dir})
+	runTour(t, Options{KubeBinary: "../../bin/kine/kube", Dir: dir})
 
 	databases, err := filepath.Glob(filepath.Join(dir, "*", "etcd", "state.db"))
 	if err != nil || len(databases) < 3 {
@@ -25,11 +24,11 @@ func TestTourOnKine(t *testing.T) {
 	}
 }
 
-func runTour(t *testing.T, o demo.Options) {
+func runTour(t *testing.T, o Options) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	o.Binary, o.Out = kubetest.Build(t, "cmd/fairlead"), t.Output()
-	if err := demo.Tour(ctx, o); err != nil {
+	if err := Tour(ctx, o); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -30,7 +30,7 @@ func sources(t *testing.T, extension string, dirs ...string) map[string]string {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (strings.HasSuffix(name, "test") || d.Name() == "testdata" || d.Name() == "fairlead-demo"):
+		case d.IsDir() && (strings.HasSuffix(name, "test") || d.Name() == "testdata"):
 			return fs.SkipDir
 		case path.Ext(name) != extension || strings.HasSuffix(name, "_test.go"):
 			return nil

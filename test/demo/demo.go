@@ -1,6 +1,4 @@
-// Package demo runs a hub, two tenant clusters and two proxies on the local machine. Run shows live
-// traffic and lets the user inject faults. Tour verifies the main features and exits.
-package demo
+package main
 
 import (
 	"context"

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"fairlead.dev/fairlead/cmd/fairlead-demo/demo"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 )
@@ -25,7 +24,7 @@ func main() {
 }
 
 func newCommand() *cobra.Command {
-	o := demo.Options{}
+	o := Options{}
 	check := false
 	c := &cobra.Command{
 		Use:   "fairlead-demo",
@@ -48,7 +47,7 @@ and nodes run in temporary network namespaces, so the host's network does not ch
 			o.Binary = filepath.Join(filepath.Dir(self), "fairlead")
 			o.Out, o.Terminal = cmd.OutOrStdout(), term.IsTerminal(int(os.Stdout.Fd()))
 			if check {
-				return demo.Tour(cmd.Context(), o)
+				return Tour(cmd.Context(), o)
 			}
 			if term.IsTerminal(int(os.Stdin.Fd())) {
 				restore, err := unbufferInput(os.Stdin)
@@ -58,7 +57,7 @@ and nodes run in temporary network namespaces, so the host's network does not ch
 				defer restore()
 				o.Keys = os.Stdin
 			}
-			return demo.Run(cmd.Context(), o)
+			return Run(cmd.Context(), o)
 		},
 	}
 	f := c.Flags()

@@ -1,2 +1,0 @@
-// Package demo tests the demo with real API servers, processes and traffic.
-package demo
