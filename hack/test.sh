@@ -92,7 +92,7 @@ race() {
 }
 
 race_sample() {
-  race internal/{model/lb,dataplane/health,dataplane/builtin}
+  race internal/{model/lb,proxy/health,dataplane/layer4/builtin}
   # These tests send traffic in real time, so no other package may compile or run beside them.
   race test/framework/traffic
 }
