@@ -82,9 +82,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		addMapping(m, k.GroupVersionKind(), k.Resource, k.Scope)
 	}
 	for _, k := range foreignpolicy.Kinds() {
-		if !k.Referenced {
-			addMapping(m, k.GroupVersionKind, k.Resource, meta.RESTScopeNamespace)
-		}
+		addMapping(m, k.GroupVersionKind, k.Resource, meta.RESTScopeNamespace)
 	}
 	return m, nil
 }

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 )
 
-// GatewayResult is the verdict for an object of Gateway API, or for a policy of another implementation.
+// GatewayResult is the result for an object of Gateway API, or for a policy of another implementation.
 type GatewayResult struct {
 	Kind string `json:"kind"`
 	Result
@@ -20,10 +20,10 @@ type GatewayResult struct {
 	DependsOn []string `json:"dependsOn,omitempty"`
 }
 
-// addGateways adds the verdicts for Gateways, routes and policies to r, using the agent's own translation. It clears
+// addGateways adds the results for Gateways, routes and policies to r, using the agent's own translation. It clears
 // r.OK if one is blocked, so the caller must set r.OK first.
 func (r *Report) addGateways(o *Objects) {
-	verdicts := gateway.Preview(gateway.PreviewInput{
+	findings := gateway.Preview(gateway.PreviewInput{
 		Objects:  o.Others,
 		Services: o.Services,
 		Secrets:  o.Secrets,
@@ -31,31 +31,31 @@ func (r *Report) addGateways(o *Objects) {
 		Tunnel:   o.Tunnel,
 	})
 	for _, object := range o.Others {
-		v := verdicts["Gateway "+nameOf(&object)]
-		if v != nil && object.GetKind() == "Gateway" && mayBecomePublic(tree{object.Object}) {
-			v.Changes = append(v.Changes, "its name or class looks internal, but it requests no address or pool; "+
+		found := findings["Gateway "+nameOf(&object)]
+		if found != nil && object.GetKind() == "Gateway" && mayBecomePublic(tree{object.Object}) {
+			found.Changes = append(found.Changes, "its name or class looks internal, but it requests no address or pool; "+
 				"unless its hosts are public, set the annotation "+v1alpha1.AnnotationInternal+` to "true"`)
 		}
 	}
 
 	if len(o.ForbiddenKinds) > 0 {
 		message := "Gateways cannot be checked without the permission to list " + strings.Join(o.ForbiddenKinds, ", ")
-		if len(verdicts) == 0 {
+		if len(findings) == 0 {
 			r.Notes = append(r.Notes, diagnostic.Sentence(message))
 		}
-		for title, v := range verdicts {
+		for title, found := range findings {
 			if strings.HasPrefix(title, "Gateway ") {
-				v.Blockers = append(v.Blockers, message)
+				found.Blockers = append(found.Blockers, message)
 			}
 		}
 	}
 
-	for _, title := range slices.Sorted(maps.Keys(verdicts)) {
-		result := gatewayResult(verdicts, title)
+	for _, title := range slices.Sorted(maps.Keys(findings)) {
+		result := gatewayResult(findings, title)
 		r.GatewayAPI = append(r.GatewayAPI, result)
 		r.OK = r.OK && result.State != Blocked
 	}
-	if len(verdicts) > 0 {
+	if len(findings) > 0 {
 		r.Notes = append(r.Notes, "For Gateways, the hub's address pools, the contents of certificates and passwords, "+
 			"and the old controller's own configuration were not checked.")
 	}
@@ -75,21 +75,21 @@ func mayBecomePublic(g tree) bool {
 	return !selectsClass && !selectsAddress && internalName.MatchString(g.text("metadata.name")+" "+class)
 }
 
-// gatewayResult converts the verdict for one Gateway API object, whose title is its kind and name, into a report
+// gatewayResult converts the findings for one Gateway API object, whose title is its kind and name, into a report
 // entry. The entry is no better than the objects on which it depends.
-func gatewayResult(verdicts map[string]*gateway.Verdict, title string) GatewayResult {
-	v := verdicts[title]
+func gatewayResult(findings map[string]*gateway.Findings, title string) GatewayResult {
+	found := findings[title]
 	kind, name, _ := strings.Cut(title, " ")
 	r := GatewayResult{Kind: kind, Result: Result{Name: name, State: Ready}}
-	for _, message := range v.Blockers {
+	for _, message := range found.Blockers {
 		r.add(Finding{State: Blocked, Object: title, Message: message})
 	}
-	for _, message := range v.Changes {
+	for _, message := range found.Changes {
 		r.add(Finding{State: Changes, Object: title, Message: message})
 	}
 
-	for _, other := range v.DependsOn {
-		if state := gatewayResult(verdicts, other).State; state != Ready && !slices.Contains(r.DependsOn, other) {
+	for _, other := range found.DependsOn {
+		if state := gatewayResult(findings, other).State; state != Ready && !slices.Contains(r.DependsOn, other) {
 			r.DependsOn = append(r.DependsOn, other)
 			r.worsen(state)
 		}

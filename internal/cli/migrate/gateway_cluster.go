@@ -39,7 +39,7 @@ func (o *Objects) readGateways(ctx context.Context, c client.Reader) error {
 	for _, k := range own[1:] {
 		kinds = append(kinds, k.GroupVersionKind())
 	}
-	kinds = append(kinds, discovered...)
+	kinds = slices.Concat(kinds, discovered, foreignpolicy.KongPluginKinds())
 	for _, k := range foreignpolicy.Kinds() {
 		kinds = append(kinds, k.GroupVersionKind)
 	}

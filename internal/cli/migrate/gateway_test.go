@@ -58,20 +58,13 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 
 	plain := edgeGatewayYAML("edge") + editorRouteYAML("")
 	filtered := edgeGatewayYAML("edge") + editorRouteYAML(`{type: ExtensionRef, extensionRef: {group: traefik.io, kind: Middleware, name: sso}}`)
-	middleware := shopObjectYAML("traefik.io/v1alpha1", "Middleware", "sso", `forwardAuth: {address: "http://sso"}`)
 	passwords := envoy("SecurityPolicy", onEditor+`basicAuth: {users: {name: users}}`)
-	office := envoy("SecurityPolicy", onEditor+`authorization: {rules: [{action: Allow, principal: {clientCIDRs: [10.1.0.0/16]}}]}`)
 	selecting := func(app string) string {
 		return envoy("SecurityPolicy", `targetSelectors: [{kind: Gateway, matchLabels: {app: `+app+`}}], oidc: {clientID: a}`)
 	}
-	compression := envoy("BackendTrafficPolicy", onEditor+`targetSelectors: [{kind: Gateway}], compression: [{type: Gzip}]`)
-	authenticator := replacement(`externalAuth: {protocol: HTTP, backendRef: {name: sso, port: 80}}`)
-	curves := envoy("ClientTrafficPolicy", `targetRefs: [{kind: Gateway, name: edge}], tls: {ecdhCurves: [X25519]}`)
-	gatewayPasswords := func(more string) string {
-		return shopObjectYAML("gateway.fairlead.dev/v1alpha1", "RoutePolicy", "edge",
-			`targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}], basicAuth: {secretName: users}`+more)
-	}
-	exemption := gatewayPasswords(`, noAuthRoutes: [{kind: HTTPRoute, namespace: shop, name: editor}]`)
+	compression := envoy("BackendTrafficPolicy", onEditor+`compression: [{type: Gzip}]`)
+	gatewayPasswords := shopObjectYAML("gateway.fairlead.dev/v1alpha1", "RoutePolicy", "edge",
+		`targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}], basicAuth: {secretName: users}`)
 	istio := func(namespace, spec string) string {
 		return strings.Replace(shopObjectYAML("security.istio.io/v1", "AuthorizationPolicy", "old", spec), "shop", namespace, 1)
 	}
@@ -84,35 +77,27 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 		text  string
 	}{
 		"no policy":          {plain, Ready, "Routes: 1 ready"},
-		"passwords":          {plain + passwords, Blocked, "set basicAuth in a RoutePolicy"},
-		"replaced passwords": {plain + passwords + replacement(`basicAuth: {secretName: users}`), Changes, "is replaced"},
-		"other protection":   {plain + passwords + replacement(`maxBodyBytes: 1`), Blocked, "set basicAuth"},
-		"wider ranges":       {plain + office + replacement(`allowedSourceRanges: [10.0.0.0/8]`), Blocked, "to 10.1.0.0/16"},
-		"same ranges":        {plain + office + replacement(`allowedSourceRanges: [10.1.0.0/16]`), Changes, "is replaced"},
-		"selected Gateway":   {plain + selecting("editor"), Blocked, "set externalAuth"},
-		"unknown policy":     {plain + shopObjectYAML("example.com/v1", "Guard", "a", onEditor+`level: 1`), Blocked, "may restrict"},
-		"compression":        {plain + compression, Changes, "use compression"},
-		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "set basicAuth"},
-		"missing filter":     {filtered, Blocked, "may restrict"},
-		"filter":             {filtered + middleware, Blocked, "set externalAuth"},
-		"replaced filter":    {filtered + middleware + authenticator, Blocked, "status 500"},
-		"TLS curves":         {plain + curves, Changes, "set fairlead.dev/curves"},
-		"ranges with CEL":    {plain + strings.Replace(office, "action:", "cel: a, action:", 1), Blocked, "may restrict"},
-		"exempt route":       {plain + passwords + exemption, Blocked, "set basicAuth"},
-		"other passwords":    {plain + gatewayPasswords("") + replacement(`basicAuth: {secretName: own}`), Blocked, "noAuthRoutes"},
+		"passwords":          {plain + passwords, Blocked, "SecurityPolicy shop/old targets HTTPRoute shop/editor"},
+		"replaced passwords": {plain + passwords + replacement(`basicAuth: {secretName: users}`), Blocked, "does not apply it"},
+		"selected Gateway":   {plain + selecting("editor"), Blocked, "targets Gateway shop/edge"},
+		"unknown policy":     {plain + shopObjectYAML("example.com/v1", "Guard", "a", onEditor+`level: 1`), Blocked, "Guard shop/a targets"},
+		"harmless policy":    {plain + compression, Blocked, "BackendTrafficPolicy shop/old targets"},
+		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "does not apply it"},
+		"filter":             {filtered, Blocked, "the filter Middleware sso gets status 500"},
+		"other passwords":    {plain + gatewayPasswords + replacement(`basicAuth: {secretName: own}`), Blocked, "noAuthRoutes"},
 		"Istio namespace":    {plain + istio("shop", ""), Blocked, "AuthorizationPolicy shop/old"},
 		"Istio mesh":         {plain + istio("istio-system", "rules: [{}]"), Blocked, "AuthorizationPolicy istio-system/old"},
 		"Istio other root":   {plain + istio("mesh", ""), Changes, "may apply"},
-		"Istio Pod labels":   {plain + istio("shop", "selector: {matchLabels: {app: editor}}"), Blocked, "may restrict"},
+		"Istio Pod labels":   {plain + istio("shop", "selector: {matchLabels: {app: editor}}"), Blocked, "targets the current Pods"},
 		"Istio other Pods":   {plain + istio("shop", "selector: {matchLabels: {app: db}}"), Changes, "may apply"},
-		"global Kong plugin": {plain + kong, Blocked, "the plugin key-auth"},
+		"global Kong plugin": {plain + kong, Blocked, "KongClusterPlugin"},
 		"same port":          {plain + edgeGatewayYAML("team"), Blocked, "shop/team; make one a ListenerSet"},
 	} {
 		t.Run(name, func(t *testing.T) { wantGatewayState(t, Check(readText(t, c.input)), "HTTPRoute", c.want, c.text) })
 	}
 
 	t.Run("missing target", func(t *testing.T) {
-		wantGatewayState(t, Check(readText(t, plain+selecting("other"))), "SecurityPolicy", Blocked, "set externalAuth")
+		wantGatewayState(t, Check(readText(t, plain+selecting("other"))), "SecurityPolicy", Blocked, "not in the files")
 	})
 }
 
@@ -154,10 +139,8 @@ func TestGatewayThatLooksInternalNeedsAnAddress(t *testing.T) {
 	wantGatewayState(t, Check(readText(t, unpinned)), "Gateway", Changes, "looks internal")
 }
 
-func TestDeploymentOfOldProxiesIsNoFinding(t *testing.T) {
+func TestParametersOfOldClassBlockGateway(t *testing.T) {
 	class := shopObjectYAML("gateway.networking.k8s.io/v1", "GatewayClass", "envoy",
 		`controllerName: example.com/envoy, parametersRef: {group: gateway.envoyproxy.io, kind: EnvoyProxy, namespace: shop, name: a}`)
-	parameters := shopObjectYAML("gateway.envoyproxy.io/v1alpha1", "EnvoyProxy", "a",
-		`logging: {}, provider: {type: Kubernetes, kubernetes: {envoyDeployment: {replicas: 2}}}`)
-	wantGatewayState(t, Check(readText(t, edgeGatewayYAML("edge")+class+parameters)), "Gateway", Ready, "Gateways: 1 ready")
+	wantGatewayState(t, Check(readText(t, edgeGatewayYAML("edge")+class)), "Gateway", Blocked, "the parameters in EnvoyProxy a")
 }

@@ -4,6 +4,7 @@ package gateway
 
 import (
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
 	"fairlead.dev/fairlead/internal/model/source/lbaddress"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	v1 "k8s.io/api/core/v1"
@@ -26,11 +28,30 @@ const maxListedSettings = 4
 // kongPlugins on a Service applies plugins to all routes that use it.
 const kongPlugins = "konghq.com/plugins"
 
+// replaceUnknown completes a sentence about a setting whose effect Fairlead does not know.
+const replaceUnknown = "may restrict access; first replace any protection with a RoutePolicy " +
+	"(externalAuth, basicAuth or allowedSourceRanges)"
+
 // ignoredSettings holds problems with the reasons ProtectionIgnored and SettingIgnored.
 type ignoredSettings []*diagnostic.Problem
 
 func (s *ignoredSettings) addf(format string, args ...any) {
 	*s = append(*s, problemf(feedback.ReasonSettingIgnored, format, args...))
+}
+
+// addForeignPolicies reports the policies of other implementations that select an object.
+func (s *ignoredSettings) addForeignPolicies(policies []*foreignpolicy.Policy, kind string, o metav1.Object) {
+	for _, p := range policies {
+		if p.Selects(kind, o) {
+			*s = append(*s, ignoredPolicy(p, kind+" "+path.Join(o.GetNamespace(), o.GetName())))
+		}
+	}
+}
+
+// ignoredPolicy returns the warning for a policy of another implementation. target names what it applies to.
+func ignoredPolicy(p *foreignpolicy.Policy, target string) *diagnostic.Problem {
+	return problemf(feedback.ReasonProtectionIgnored,
+		"%s targets %s, and Fairlead does not apply it; replace it with a RoutePolicy before you delete it", p.Title, target)
 }
 
 // addAnnotations reports annotations that Fairlead does not read. Call it before addf, so that
@@ -88,8 +109,10 @@ func proxyAnnotations(o client.Object, supported ...string) (keys []string) {
 // ignoredOfParent returns a warning for each setting of a Gateway or ListenerSet that has no effect in Fairlead, such
 // as another implementation's policy. Ignored access restrictions come first.
 func (m *model) ignoredOfParent(p *parent) ignoredSettings {
-	ignored := ignoredSettings(lostProtections(m.foreignUses(p.targetedScopes)...))
+	var ignored ignoredSettings
+	ignored.addForeignPolicies(m.foreignPolicies, p.kind, p)
 	if p.kind == kindGateway {
+		ignored.addForeignPolicies(m.foreignPolicies, kindClass, &metav1.ObjectMeta{Name: string(p.gateway.spec.GatewayClassName)})
 		ignored.addGateway(p.gateway)
 	} else {
 		ignored.addAnnotations(proxyAnnotations(p))
@@ -146,9 +169,11 @@ func usesDefaultGateways(value gwv1.GatewayDefaultScope) bool {
 // ignored returns a warning for each setting of a route or its backends that has no effect in Fairlead, such as a
 // Kong plugin. Ignored access restrictions come first, because the status lists only the first few warnings.
 func (b *binding) ignored() ignoredSettings {
-	ignored := ignoredSettings(lostProtections(b.model.foreignUses(b.targetedScopes)...))
-	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		if service := b.backends[name].port.service; service.GetAnnotations()[kongPlugins] != "" {
+	var ignored ignoredSettings
+	ignored.addForeignPolicies(b.model.foreignPolicies, b.route.kind, b.route)
+	for _, service := range b.services() {
+		ignored.addForeignPolicies(b.model.foreignPolicies, kindService, service)
+		if service.Annotations[kongPlugins] != "" {
 			ignored = append(ignored, problemf(feedback.ReasonProtectionIgnored,
 				"Fairlead ignores the annotation %s of Service %s, which %s", kongPlugins, keyOf(service), replaceUnknown))
 		}
@@ -169,14 +194,22 @@ func (b *binding) ignored() ignoredSettings {
 				"remove the header, and let the backend read a proxy header such as X-Real-IP", i, variable)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		for _, p := range b.model.servicePolicies[keyOf(b.backends[name].port.service)] {
+	for _, service := range b.services() {
+		for _, p := range b.model.servicePolicies[keyOf(service)] {
 			if len(p.Spec.Options) > 0 {
 				ignored.addf("spec.options of BackendTLSPolicy %s has no effect", keyOf(p))
 			}
 		}
 	}
 	return ignored
+}
+
+// services returns the Services of the backends, sorted by name.
+func (b *binding) services() (services []*v1.Service) {
+	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
+		services = append(services, b.backends[name].port.service)
+	}
+	return slices.CompactFunc(services, func(a, b *v1.Service) bool { return keyOf(a) == keyOf(b) })
 }
 
 // envoyVariable matches what some other implementations expand in a header, such as %REQ(X-USER)%. Unlike a

@@ -30,19 +30,22 @@ func (s *shop) installSecurityPolicy(spec string) {
 	s.advance(time.Minute + settleTime)
 }
 
-func TestForeignPolicyIsReportedUntilReplaced(t *testing.T) {
-	const allowList = `, authorization: {rules: [{action: Allow, principal: {clientCIDRs: [192.0.2.0/24]}}]}`
-	for _, target := range []string{`targetRef: {` + onRoute + `}`, `targetRefs: [{` + onRoute + `}]`, `targetSelectors: [{kind: HTTPRoute}]`} {
+func TestForeignPolicyIsReportedUntilItTargetsAnotherRoute(t *testing.T) {
+	for _, target := range []string{
+		`targetRef: {` + onRoute + `}`,
+		`targetRefs: [{` + onRoute + `}]`,
+		`targetRefs: [{kind: Service, name: web}]`,
+		`targetSelectors: [{kind: HTTPRoute}]`,
+	} {
 		run(t, func(f *fixture) {
 			s := newShop(f)
-			s.installSecurityPolicy(target + allowList)
-			policy := s.createPolicy("office", onGateway, `maxBodyBytes: 10`)
-			s.expectRoute(conditionIgnored, "True/ProtectionIgnored", "SecurityPolicy shop/office", "allowedSourceRanges")
+			s.installSecurityPolicy(target)
+			s.expectRoute(conditionIgnored, "True/ProtectionIgnored", "SecurityPolicy shop/office targets", "RoutePolicy")
 
-			s.patch(policy, `spec: {`+officeOnly+`}`)
+			s.installSecurityPolicy(`targetRef: {kind: HTTPRoute, name: other}`)
 			s.refresh(s.route)
 			if got := meta.FindStatusCondition(s.route.Status.Parents[0].Conditions, conditionIgnored); got != nil {
-				f.Errorf("got %+v after the replacement", got)
+				f.Errorf("got %+v for the policy of another route", got)
 			}
 		})
 	}
@@ -53,7 +56,7 @@ func TestForeignPolicyOfGatewayIsReported(t *testing.T) {
 		s := newShop(f)
 		s.installSecurityPolicy(`targetRefs: [{` + onGateway + `}], oidc: {clientID: shop}`)
 
-		s.expectGateway(conditionIgnored, "True/ProtectionIgnored", "spec.oidc", "externalAuth")
+		s.expectGateway(conditionIgnored, "True/ProtectionIgnored", "SecurityPolicy shop/office targets Gateway shop/")
 		s.expectGateway("Programmed", "True/Programmed")
 	})
 }

@@ -36,8 +36,8 @@ const (
 	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
 	// class.
 	ReasonNoInternalClass = "NoInternalClass"
-	// ReasonProtectionIgnored: a policy or annotation of another implementation restricts access to a
-	// Gateway or route, and Fairlead does not apply it; create a RoutePolicy with the same protection.
+	// ReasonProtectionIgnored: a policy or annotation of another implementation may restrict access to
+	// a Gateway or route, and Fairlead does not apply it; replace it with a RoutePolicy, and delete it.
 	ReasonProtectionIgnored = "ProtectionIgnored"
 	// ReasonSettingIgnored: an annotation or field of the object has no effect; correct or remove it.
 	ReasonSettingIgnored = "SettingIgnored"

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -86,22 +85,4 @@ func istioPodLabels(spec object) object {
 // selectedGateway returns the name of the Gateway whose Pods have the labels, or "".
 func selectedGateway(podLabels object) string {
 	return cmp.Or(as[string](podLabels[gwv1.GroupName+"/gateway-name"]), as[string](podLabels["istio.io/gateway-name"]))
-}
-
-// parseKongPlugin fills in p for a KongPlugin or KongClusterPlugin. These have no spec, so the plugin's name decides
-// whether it may restrict access.
-func (p *Policy) parseKongPlugin(o *unstructured.Unstructured) {
-	name := as[string](o.Object["plugin"])
-	setting := Setting{Field: "the plugin " + name, Needs: Unknown}
-	switch name {
-	case "correlation-id", "opentelemetry", "prometheus":
-		setting.Needs = None
-	case "rate-limiting":
-		setting.Needs = ClientLimits
-	}
-	p.Settings = []Setting{setting}
-
-	if o.GetLabels()["global"] == "true" {
-		p.Implicit = &Implicit{product: "kong"}
-	}
 }

@@ -25,7 +25,7 @@ func TestAgentMayListEveryPolicyKind(t *testing.T) {
 		allows := func(r rbacv1.PolicyRule) bool {
 			return slices.Contains(r.APIGroups, k.Group) && slices.Contains(r.Resources, k.Resource) && slices.Contains(r.Verbs, "list")
 		}
-		if !k.Referenced && !slices.ContainsFunc(role.Rules, allows) {
+		if !slices.ContainsFunc(role.Rules, allows) {
 			t.Errorf("the agent cannot list %s.%s", k.Resource, k.Group)
 		}
 	}

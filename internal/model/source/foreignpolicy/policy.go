@@ -1,11 +1,11 @@
-// Package foreignpolicy describes the policies, filters and parameters of other Gateway API implementations: what
-// they target, whether they restrict access, and what replaces them. Fairlead applies none of them. The agent warns
-// of them, and the migration check reports them. Start reading at [Parse]; [Kinds] lists the known kinds.
+// Package foreignpolicy finds the targets of the policies of other Gateway API implementations.
+// Fairlead neither applies nor interprets these policies. The agent warns of them, and the migration
+// check reports them. Start reading at [Parse].
 package foreignpolicy
 
 import (
 	"cmp"
-	"maps"
+	"path"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -14,24 +14,25 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// ID identifies a foreign object.
-type ID struct{ Group, Kind, Namespace, Name string }
-
-func (id ID) String() string { return id.Kind + " " + id.Namespace + "/" + id.Name }
-
-// Policy is a foreign policy. Filters and parameters are policies without targets.
+// Policy is a policy of another implementation.
 type Policy struct {
-	ID
-	Settings []Setting
-	Targets  []Target
+	// Title has the kind and name, as in "SecurityPolicy shop/office".
+	Title   string
+	Targets []Target
 	// Implicit is set if the policy can apply to Gateways that it does not name.
 	Implicit *Implicit
 }
 
-// Target selects objects of one kind. An empty Namespace, Name or Section matches all.
+// Target selects objects of one kind. An empty Namespace or Name matches all.
 type Target struct {
-	Kind, Namespace, Name, Section string
-	selector                       labels.Selector
+	Kind, Namespace, Name string
+	selector              labels.Selector
+}
+
+// Selects reports whether one of the policy's targets selects an object of the given kind, or a
+// section of it.
+func (p *Policy) Selects(kind string, o metav1.Object) bool {
+	return slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Selects(kind, o) })
 }
 
 // Selects reports whether t selects an object of the given kind.
@@ -42,38 +43,27 @@ func (t Target) Selects(kind string, o metav1.Object) bool {
 		t.selector.Matches(labels.Set(o.GetLabels()))
 }
 
-// Parse reads a policy, filter or parameters object of another Gateway API implementation, such as a SecurityPolicy
-// of Envoy Gateway. The result says which objects it targets and which protections it gives them, so that callers can
-// warn that Fairlead does not apply those.
+// Parse returns the targets of an object of any kind, such as a SecurityPolicy of Envoy Gateway. The
+// result has neither Targets nor Implicit if the object does not concern Gateway API.
 func Parse(o *unstructured.Unstructured) *Policy {
-	groupKind := o.GroupVersionKind().GroupKind()
-	kind, known := Find(groupKind)
-	p := &Policy{ID: ID{groupKind.Group, groupKind.Kind, o.GetNamespace(), o.GetName()}}
+	kind := o.GroupVersionKind()
+	known := slices.ContainsFunc(Kinds(), func(k Kind) bool { return k.GroupKind() == kind.GroupKind() })
+	p := &Policy{Title: kind.Kind + " " + path.Join(o.GetNamespace(), o.GetName())}
 
-	if known && p.Group == kongGroup {
-		p.parseKongPlugin(o)
-		return p
-	}
-
-	spec := maps.Clone(as[object](o.Object["spec"]))
-	for _, ref := range targetReferences(groupKind.Group, spec) {
-		t := parseTarget(as[object](ref), p.Namespace)
+	spec := as[object](o.Object["spec"])
+	for _, ref := range targetReferences(kind.Group, spec) {
+		t := parseTarget(as[object](ref), o.GetNamespace())
 		// Many objects that name a Service have nothing to do with Gateways.
 		if isGatewayKind(t.Kind) || known && t.Kind == "Service" {
 			p.Targets = append(p.Targets, t)
 		}
 	}
 
-	if known && isIstio(p.Group) && spec["targetRef"] == nil && len(as[[]any](spec["targetRefs"])) == 0 {
-		p.Implicit = istioWorkloads(p.Namespace, spec)
-	}
-
-	for _, key := range append(TargetFields(), "selector", "workloadSelector", "mergeType") {
-		delete(spec, key)
-	}
-	p.Settings = merge(kind.classify("", spec))
-	if len(spec) == 0 && kind.fields == nil { // An empty AuthorizationPolicy denies everything.
-		p.Settings = []Setting{{Field: "spec", Needs: Unknown}}
+	switch {
+	case known && isIstio(kind.Group) && spec["targetRef"] == nil && len(as[[]any](spec["targetRefs"])) == 0:
+		p.Implicit = istioWorkloads(o.GetNamespace(), spec)
+	case kind.Group == kongGroup && o.GetLabels()["global"] == "true":
+		p.Implicit = &Implicit{product: "kong"}
 	}
 	return p
 }
@@ -108,7 +98,6 @@ func parseTarget(ref object, namespace string) Target {
 		Kind:      as[string](ref["kind"]),
 		Namespace: cmp.Or(as[string](ref["namespace"]), namespace),
 		Name:      as[string](ref["name"]),
-		Section:   as[string](ref["sectionName"]),
 		selector:  parseSelector(ref),
 	}
 	from := as[string](as[object](ref["namespaces"])["from"])
@@ -129,4 +118,12 @@ func parseSelector(ref object) labels.Selector {
 		return labels.Everything()
 	}
 	return selector
+}
+
+type object = map[string]any
+
+// as returns a decoded JSON value, or the zero value if it has another type.
+func as[T any](value any) T {
+	typed, _ := value.(T)
+	return typed
 }
