@@ -96,8 +96,11 @@ type installation struct {
 
 // checkCached returns an error if the cluster has Gateways, and the CRD of a kind that is not cached.
 func (i *installation) checkCached() error {
+	if !i.crds.Serves(kindGateway) && !hasKind(i.kinds, kindGateway) {
+		return nil
+	}
 	for _, kind := range Kinds() {
-		if i.crds.Serves(kindGateway) && i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
+		if i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
 			return fmt.Errorf("%s has a CRD, but cannot be listed yet", kind.Name)
 		}
 	}

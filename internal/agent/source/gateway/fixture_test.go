@@ -363,6 +363,9 @@ func (c *fakeCluster) List(ctx context.Context, list client.ObjectList, options 
 	if _, isForeign := list.(runtime.Unstructured); isForeign {
 		return nil // The store would add the kind to the shared scheme.
 	}
+	if (&client.ListOptions{}).ApplyOptions(options).Limit > 0 {
+		return nil // The agent only asks whether the kind exists. The store would ignore the limit.
+	}
 	return c.store.List(ctx, list, options...)
 }
 
