@@ -14,7 +14,6 @@ import (
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/agent/syncer"
@@ -22,6 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -136,7 +136,7 @@ func tenantCache(agent Options) cache.Options {
 		return o
 	}
 
-	secrets := cache.ByObject{Transform: routing.TrimSecret}
+	secrets := cache.ByObject{Transform: secretcopy.Trim}
 	if len(agent.SecretNamespaces) > 0 {
 		o.NewInformer = newInformerWithOptionalSecrets
 		secrets.Namespaces = map[string]cache.Config{}

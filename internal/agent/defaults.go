@@ -10,11 +10,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/tunnel/aliases"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/skew"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
@@ -133,7 +133,7 @@ func (d *defaults) Masquerades(class string) bool {
 // TargetType returns the Tenant's target type, or "" if it is not known yet.
 func (d *defaults) TargetType() v1alpha1.TargetType {
 	if d.aliases != nil && d.aliases.Active() {
-		return syncer.TargetTypeTunnel
+		return targettype.Tunnel
 	}
 	if t := d.tenant.Load(); t != nil {
 		return cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)

@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -72,7 +72,7 @@ func TestLocalServiceIsForwardedDirectly(t *testing.T) {
 
 	w.answerProbes(metav1.ConditionUnknown)
 	w.create("web", class("fairlead.dev/auto"), local)
-	if l := w.waitForForwarding("web", clusterv1.ForwardingProbeDirect); podtargets.SetOf(&l.Spec) != "" {
+	if l := w.waitForForwarding("web", clusterv1.ForwardingProbeDirect); targettype.PodSet(&l.Spec) != "" {
 		t.Error("the LoadBalancer has Pod targets, want Nodes")
 	}
 	w.eventually("the probe Service", func(ctx context.Context) error {
@@ -142,7 +142,7 @@ func TestOwnerSelectsNATAndKeepsLocal(t *testing.T) {
 
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/forwarding":"NAT"}}}`)
 	w.waitForIPMode("web", v1.LoadBalancerIPModeProxy)
-	if l := w.waitForForwarding("web", ""); podtargets.SetOf(&l.Spec) != "" || l.Spec.HealthCheck == nil {
+	if l := w.waitForForwarding("web", ""); targettype.PodSet(&l.Spec) != "" || l.Spec.HealthCheck == nil {
 		t.Errorf("got spec %+v, want Node targets with the Service's health check", l.Spec)
 	}
 
@@ -209,14 +209,14 @@ func TestHubServiceIsDirectWithoutNodePorts(t *testing.T) {
 
 	w.create("fallback", class("fairlead.dev/auto"), local, withoutNodePorts)
 	w.waitForIPMode("fallback", v1.LoadBalancerIPModeProxy)
-	if l := w.waitForForwarding("fallback", ""); podtargets.SetOf(&l.Spec) == "" {
+	if l := w.waitForForwarding("fallback", ""); targettype.PodSet(&l.Spec) == "" {
 		t.Errorf("got %+v after a failed probe, want Pod targets", l.Spec)
 	}
 
 	w.answerProbes(metav1.ConditionTrue)
 	w.create("web", class("fairlead.dev/auto"), local, withoutNodePorts)
 	w.waitForIPMode("web", v1.LoadBalancerIPModeVIP)
-	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || podtargets.SetOf(&l.Spec) != "" {
+	if l := w.waitForForwarding("web", clusterv1.ForwardingDirect); len(l.Spec.Ports) != 1 || targettype.PodSet(&l.Spec) != "" {
 		t.Errorf("got %+v, want one port with Node targets", l.Spec)
 	}
 

@@ -10,7 +10,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -112,7 +111,7 @@ func TestMissingNodesAreRetained(t *testing.T) {
 		w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("n%d", i+1)}}))
 	}
 	w.start()
-	w.waitForClusterEvent(syncer.ReasonNodesMissing)
+	w.waitForClusterEvent(feedback.ReasonNodesMissing)
 	w.addNode("n1", "10.0.0.11") // a new Node with the same name
 	w.waitForGroup("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	// If the agent sees a Node being deleted, it removes the target immediately.

@@ -26,6 +26,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/skew"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	"github.com/go-logr/logr"
@@ -69,7 +70,7 @@ type Options struct {
 	// Ingress enables the sources for Ingresses and Gateway API.
 	Ingress bool
 	// SecretNamespaces limits the Secrets that those sources read.
-	SecretNamespaces syncer.SecretNamespaces
+	SecretNamespaces secretcopy.Namespaces
 	// Tunnel lets the hub use this cluster's connectors. It needs the permissions in config/rbac/tunnel.
 	Tunnel bool
 	// TunnelKeyLifetime is how long a connector uses a key. It defaults to 30 days.

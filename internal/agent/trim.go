@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -83,7 +83,7 @@ func newTenantInformer(
 ) toolscache.SharedIndexInformer {
 	switch kind.(type) {
 	case *v1.Secret:
-		source = withTrimmedPages(source, routing.TrimSecret)
+		source = withTrimmedPages(source, secretcopy.Trim)
 	case *v1.ConfigMap:
 		source = withTrimmedPages(source, gateway.TrimConfigMap)
 	case *v1.Service, *networkingv1.Ingress, *gwv1.HTTPRoute, *gwv1.GRPCRoute:

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -83,7 +83,7 @@ func TestSecretsAreTrimmedPageByPage(t *testing.T) {
 		return page, nil
 	}
 
-	source := withTrimmedPages(&toolscache.ListWatch{ListWithContextFunc: list}, routing.TrimSecret)
+	source := withTrimmedPages(&toolscache.ListWatch{ListWithContextFunc: list}, secretcopy.Trim)
 	all, err := toolscache.ToListerWithContext(source).ListWithContext(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
 		t.Fatal(err)

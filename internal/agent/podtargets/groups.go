@@ -21,15 +21,6 @@ import (
 // tunnelCheckInterval is longer than the default, because each check through a tunnel costs several times as much.
 const tunnelCheckInterval = 10 * time.Second
 
-// SetOf returns the label value by which spec selects TargetGroups of Pods, or "" if its targets
-// are not Pods.
-func SetOf(spec *clusterv1.LoadBalancerSpec) string {
-	if spec.Selector == nil {
-		return ""
-	}
-	return spec.Selector.MatchLabels[v1alpha1.LabelPods]
-}
-
 // GroupOwner returns the Service that owns g, if g is a TargetGroup of Pods.
 func GroupOwner(g metav1.Object) (types.NamespacedName, bool) {
 	origin := v1alpha1.OriginOf(g)

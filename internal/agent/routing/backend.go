@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -102,7 +103,7 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 		return targets, err
 	}
 
-	targetType, invalid := podtargets.TargetType(s, request.TargetType, nil)
+	targetType, invalid := targettype.Of(s, request.TargetType, nil)
 	for _, p := range invalid {
 		targets.problemf(p.Reason, "The annotation %s of Service %s is invalid: %s", v1alpha1.AnnotationTargetType, s.Name, p.Message)
 	}

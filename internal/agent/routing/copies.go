@@ -7,17 +7,13 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // CopyLoadTime is how long proxies get to load a RouteCertificate that replaces an equal one. They do not
 // acknowledge certificates, and waiting costs nothing, so it allows for a proxy that restarts.
 const CopyLoadTime = 5 * time.Minute
-
-// SameCopy reports whether two RouteCertificates hold the same data of the same Secret. Both may be nil.
-func SameCopy(a, b *v1alpha1.RouteCertificate) bool {
-	return a != nil && b != nil && syncer.OriginOf(a) == syncer.OriginOf(b) && a.Spec == b.Spec
-}
 
 // KeepLoadedCopies avoids a gap in service when the hub's copy of a Secret gets a new name but keeps its data. It
 // changes next to refer to the old RouteCertificate of current until proxies have had time to load the new one.
@@ -35,7 +31,7 @@ func (r *Resolver) KeepLoadedCopies(
 			return 0, err
 		}
 		for name := range added {
-			if !SameCopy(old, wanted[name]) {
+			if !secretcopy.Same(old, wanted[name]) {
 				continue
 			}
 			if wait := r.loadWait(ctx, name); wait > 0 {

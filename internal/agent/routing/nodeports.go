@@ -10,11 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/model/diagnostic"
-	"fairlead.dev/fairlead/internal/model/source/feedback"
-	v1 "k8s.io/api/core/v1"
 )
 
 // NoTargets returns a selector that matches no TargetGroup.
@@ -61,26 +57,4 @@ func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePor
 		backend.Selector = NoTargets()
 	}
 	return wait
-}
-
-// RefuseNodePort enforces the Tenant's spec.nodePortBypass for a backend behind an access restriction, which
-// clients could avoid by connecting to a node port. It returns problems if that is forbidden and the port of s
-// has or needs a node port, and otherwise nil. targetType applies unless s has an annotation. Call it before
-// Resolve, which would open a node port.
-func RefuseNodePort(tenant *v1alpha1.Tenant, s *v1.Service, port v1.ServicePort, targetType v1alpha1.TargetType) []diagnostic.Problem {
-	if tenant.Spec.NodePortBypass != v1alpha1.NodePortBypassRefuse || s.Spec.Type == v1.ServiceTypeExternalName {
-		return nil
-	}
-	targetType, ignored := podtargets.TargetType(s, targetType, nil)
-	if targetType == v1alpha1.TargetTypePod && port.NodePort == 0 {
-		return nil
-	}
-
-	refusal := diagnostic.Problemf(feedback.ReasonNodePortBypass, "Service %s gets no traffic because a node port would bypass authentication "+
-		"and source ranges, which this cluster forbids; use a ClusterIP Service with %s=Pod or with join --tunnel", s.Name, v1alpha1.AnnotationTargetType)
-	problems := []diagnostic.Problem{*refusal}
-	for _, p := range ignored { // Resolve does not run to report them, and a misspelled target type may be the cause.
-		problems = append(problems, *diagnostic.Problemf(p.Reason, "Service %s: %s", s.Name, p.Message))
-	}
-	return problems
 }

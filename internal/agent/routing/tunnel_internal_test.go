@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 )
 
 type fakeTunnel struct {
@@ -17,7 +18,7 @@ type fakeTunnel struct {
 	refusal   *diagnostic.Problem
 }
 
-func (*fakeTunnel) TargetType() v1alpha1.TargetType { return syncer.TargetTypeTunnel }
+func (*fakeTunnel) TargetType() v1alpha1.TargetType { return targettype.Tunnel }
 
 func (f *fakeTunnel) Publish(_ context.Context, set syncer.TargetSet) ([]v1alpha1.Target, *diagnostic.Problem, error) {
 	f.published = set

@@ -6,11 +6,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 )
-
-// TargetTypeTunnel is the result of Defaults.TargetType while targets are aliases. It is not part of the API.
-const TargetTypeTunnel v1alpha1.TargetType = "Tunnel"
 
 // TargetPort is a port on which targets listen. An empty protocol means TCP.
 type TargetPort struct {
@@ -44,7 +42,7 @@ type Aliases interface {
 
 // Tunneled reports whether targets must be aliases.
 func (e *Env) Tunneled() bool {
-	return e.Aliases != nil && e.Defaults.TargetType() == TargetTypeTunnel
+	return e.Aliases != nil && e.Defaults.TargetType() == targettype.Tunnel
 }
 
 // withdraw tells the tunnel to drain one set of targets, or all sets of the origin if set is empty. Callers

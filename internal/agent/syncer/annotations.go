@@ -61,14 +61,6 @@ func shallowCopy(obj client.Object) client.Object {
 	return copied.Interface().(client.Object)
 }
 
-// CopyConsent copies the annotation that lets MultiClusterServices use a tenant's object to the
-// annotations of its hub object, which must not be nil.
-func CopyConsent(to map[string]string, from metav1.Object) {
-	if names := from.GetAnnotations()[v1alpha1.AnnotationMultiCluster]; names != "" {
-		to[v1alpha1.AnnotationMultiCluster] = names
-	}
-}
-
 func sameOwnedAnnotations(a, b metav1.Object) bool {
 	for _, name := range ownedAnnotations {
 		if a.GetAnnotations()[name] != b.GetAnnotations()[name] {

@@ -25,9 +25,6 @@ const (
 	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the hub
 	// administrator if this persists.
 	ReasonHubUnreachable = "HubUnreachable"
-	// ReasonNodesMissing: most Nodes disappeared, but the agent did not see them being deleted; check
-	// whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours.
-	ReasonNodesMissing = "NodesMissing"
 	// ReasonFieldConflict: another controller keeps reverting the agent's changes to the object; stop
 	// or reconfigure that controller. The message lists the object's other field managers.
 	ReasonFieldConflict = "FieldConflict"

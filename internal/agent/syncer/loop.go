@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -273,7 +274,7 @@ func (l *Loop[T, H]) deleteDependencies(ctx context.Context, key Key) error {
 }
 
 // collectOrphan deletes a hub object whose tenant object is gone. If the agent did not see the
-// deletion, it first waits for RetentionPeriod, because the object may have been lost in a restore.
+// deletion, it first waits for retention.Duration, because the object may have been lost in a restore.
 func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (time.Duration, error) {
 	if current.GetDeletionTimestamp() != nil || !l.owns(key, current) {
 		return 0, nil
@@ -292,7 +293,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 		log.Debug("keeping hub object", "reason", keep)
 		return 0, nil
 	}
-	if !EvaluateRetention(retainedUntil(current), time.Now()).Recorded {
+	if !retention.Evaluate(retainedUntil(current), time.Now()).Recorded {
 		deadline := until.UTC().Format(time.RFC3339)
 		if err := l.writer.setRetention(ctx, current, &deadline); err != nil {
 			return 0, err

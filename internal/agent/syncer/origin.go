@@ -56,13 +56,10 @@ func (a *HubAccess) claim(id objectID, origin string) bool {
 func (a *HubAccess) release(gone client.Object) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if holder, _ := a.claims.Get(idOf(gone)); holder == OriginOf(gone) {
+	if holder, _ := a.claims.Get(idOf(gone)); holder == hubname.OriginOf(gone) {
 		a.claims.Delete(idOf(gone))
 	}
 }
-
-// OriginOf returns the origin annotation of a hub object. The TargetGroups of Nodes have the origin "".
-func OriginOf(obj client.Object) string { return obj.GetAnnotations()[v1alpha1.AnnotationOrigin] }
 
 // checkName returns a nameConflictError if the hub object with the given name belongs to none of origins. It
 // checks both the recent writes and the cache, and accepts an unused name. Only the Go type of kind matters.
@@ -78,7 +75,7 @@ func (w *Writer) checkName(ctx context.Context, kind client.Object, name string,
 		return nil
 	case err != nil:
 		return fmt.Errorf("reading %s %s: %w", id.kind, name, err)
-	case !slices.Contains(origins, OriginOf(cached)):
+	case !slices.Contains(origins, hubname.OriginOf(cached)):
 		return nameConflictError(id)
 	}
 	return nil
@@ -94,10 +91,10 @@ func (w *Writer) claimNames(ctx context.Context, desired client.Object) error {
 	}
 
 	for _, name := range slices.Compact(names) {
-		if err := w.checkName(ctx, desired, name, OriginOf(desired)); err != nil {
+		if err := w.checkName(ctx, desired, name, hubname.OriginOf(desired)); err != nil {
 			return err
 		}
-		if id := (objectID{kindOf(desired), name}); !w.env.HubAccess.claim(id, OriginOf(desired)) {
+		if id := (objectID{kindOf(desired), name}); !w.env.HubAccess.claim(id, hubname.OriginOf(desired)) {
 			return nameConflictError(id)
 		}
 	}

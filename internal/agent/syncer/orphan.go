@@ -2,6 +2,8 @@ package syncer
 
 import (
 	"time"
+
+	"fairlead.dev/fairlead/internal/model/source/retention"
 )
 
 // OrphanState describes a LoadBalancer that the agent created, and whose Service is not in the
@@ -31,9 +33,9 @@ func EvaluateOrphan(e OrphanState) (keep string, until time.Time) {
 		return "", until
 	}
 
-	retention := EvaluateRetention(e.RetainUntil, e.Now)
-	if retention.Expired {
+	period := retention.Evaluate(e.RetainUntil, e.Now)
+	if period.Expired {
 		return "", time.Time{}
 	}
-	return "the Service is missing, but the agent did not see it being deleted", retention.Until
+	return "the Service is missing, but the agent did not see it being deleted", period.Until
 }

@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -79,7 +80,7 @@ type Env struct {
 	// endpoints and named hosts are not verified.
 	Pods client.Reader
 	// SecretNamespaces says which Secrets Tenant has. Reading any other is an error.
-	SecretNamespaces SecretNamespaces
+	SecretNamespaces secretcopy.Namespaces
 	// LookupIP replaces the system's DNS resolver, unless it is nil.
 	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// NodePorts is nil if nothing waits for node ports.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -101,10 +102,10 @@ func TestEvaluateOrphan(t *testing.T) {
 		held time.Duration
 	}{
 		{OrphanState{Absent: true, Deleted: true}, false, 0},
-		{OrphanState{Absent: true}, true, RetentionPeriod},
+		{OrphanState{Absent: true}, true, retention.Duration},
 		{OrphanState{Absent: true, RetainUntil: at(time.Hour)}, true, time.Hour},
 		{OrphanState{Absent: true, RetainUntil: at(0)}, false, 0},
-		{OrphanState{Absent: true, RetainUntil: "tomorrow"}, true, RetentionPeriod},
+		{OrphanState{Absent: true, RetainUntil: "tomorrow"}, true, retention.Duration},
 		{OrphanState{Absent: true, Deleted: true, RetainUntil: at(time.Hour)}, false, 0},
 		{OrphanState{Deleted: true, RetainUntil: at(0)}, true, 0},
 	} {

@@ -261,7 +261,7 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 		return c.Current.GetDeletionTimestamp() == nil, 0, w.delete(ctx, origins, c.Current)
 	}
 	id := idOf(c.Desired)
-	if exists(c.Current) && OriginOf(c.Current) != OriginOf(c.Desired) {
+	if exists(c.Current) && hubname.OriginOf(c.Current) != hubname.OriginOf(c.Desired) {
 		return false, 0, nameConflictError(id)
 	}
 	c.Desired = w.withVersionAnnotations(c)
@@ -306,7 +306,7 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 		c.AfterWrite()
 	}
 	if !c.Frequent {
-		w.env.Log.Info("applied hub object", "kind", id.kind, "name", id.name, "origin", OriginOf(c.Desired))
+		w.env.Log.Info("applied hub object", "kind", id.kind, "name", id.name, "origin", hubname.OriginOf(c.Desired))
 	}
 	return true, CacheTimeout, nil
 }
@@ -378,12 +378,12 @@ func (w *Writer) delete(ctx context.Context, origins []string, objects ...client
 		if obj.GetDeletionTimestamp() != nil {
 			continue
 		}
-		if !slices.Contains(origins, OriginOf(obj)) {
+		if !slices.Contains(origins, hubname.OriginOf(obj)) {
 			errs = append(errs, nameConflictError(idOf(obj)))
 			continue
 		}
 		if set := obj.GetLabels()[v1alpha1.LabelPods]; set != "" && obj.GetName() == hubname.PodGroup(set, 0) {
-			w.env.withdraw(OriginOf(obj), set)
+			w.env.withdraw(hubname.OriginOf(obj), set)
 		}
 		uid := obj.GetUID()
 		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.hub().Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))

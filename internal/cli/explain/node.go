@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	corev1 "k8s.io/api/core/v1"
@@ -136,7 +136,7 @@ func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *
 		}
 	}
 	if until, ok := retainedUntil(g); ok && r.State == output.OK {
-		r.State, r.Reason = output.Warning, syncer.ReasonNodesMissing
+		r.State, r.Reason = output.Warning, feedback.ReasonNodesMissing
 		r.Message += fmt.Sprintf("; most of the cluster's Nodes disappeared, possibly by accident, so the missing Nodes are retained as targets until %s", until)
 	}
 	return r

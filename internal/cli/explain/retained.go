@@ -6,10 +6,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -31,9 +31,9 @@ func retainedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) (output.Stage,
 		text := fmt.Sprintf("most Nodes disappeared unexpectedly; they are retained as targets until %s. Restore the Nodes. To remove the targets sooner, set an earlier time in the annotation %s on TargetGroup %s/%s",
 			until, v1alpha1.AnnotationRetainUntil, g.Namespace, g.Name)
 		if r.Reason == "" {
-			r.Reason, r.Message = syncer.ReasonNodesMissing, text
+			r.Reason, r.Message = feedback.ReasonNodesMissing, text
 		} else {
-			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: syncer.ReasonNodesMissing + ": " + text})
+			r.Evidence = append(r.Evidence, output.Evidence{State: output.Warning, Text: feedback.ReasonNodesMissing + ": " + text})
 		}
 	}
 	return r, r.Reason != ""
@@ -42,6 +42,6 @@ func retainedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) (output.Stage,
 // retainedUntil returns the retain-until annotation of o in UTC, or false if it is missing or
 // invalid.
 func retainedUntil(o metav1.Object) (string, bool) {
-	retention := syncer.EvaluateRetention(o.GetAnnotations()[v1alpha1.AnnotationRetainUntil], time.Time{})
-	return retention.Until.UTC().Format(time.RFC3339), retention.Recorded
+	period := retention.Evaluate(o.GetAnnotations()[v1alpha1.AnnotationRetainUntil], time.Time{})
+	return period.Until.UTC().Format(time.RFC3339), period.Recorded
 }

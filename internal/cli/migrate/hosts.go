@@ -8,10 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/budget"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -149,7 +149,7 @@ func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 		}
 	}
 	slices.SortFunc(h.candidates, func(a, b *candidate) int {
-		return cmp.Compare(routing.Precedence(a.ing), routing.Precedence(b.ing))
+		return cmp.Compare(routespec.Precedence(a.ing), routespec.Precedence(b.ing))
 	})
 
 	for _, c := range h.candidates {

@@ -8,9 +8,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -72,8 +72,8 @@ func (h *hostCheck) usesPodTargets(c *candidate, svc *corev1.Service) bool {
 		return true
 	}
 
-	inherited, _ := podtargets.TargetType(&corev1.Service{ObjectMeta: c.ing.ObjectMeta}, v1alpha1.TargetTypeNodePort, nil)
-	targetType, _ := podtargets.TargetType(svc, inherited, nil)
+	inherited, _ := targettype.Of(&corev1.Service{ObjectMeta: c.ing.ObjectMeta}, v1alpha1.TargetTypeNodePort, nil)
+	targetType, _ := targettype.Of(svc, inherited, nil)
 	return targetType == v1alpha1.TargetTypePod
 }
 
@@ -153,7 +153,7 @@ func (h *hostCheck) wouldHaveNodePort(c *candidate, name string) bool {
 	}
 
 	isExposed := svc.Spec.Type == corev1.ServiceTypeNodePort || svc.Spec.Type == corev1.ServiceTypeLoadBalancer
-	hasOwnNodePort := isExposed && !podtargets.LacksNodePorts(svc)
+	hasOwnNodePort := isExposed && !targettype.LacksNodePorts(svc)
 	needsCompanion := !h.usesPodTargets(c, svc)
 	return hasOwnNodePort || needsCompanion
 }

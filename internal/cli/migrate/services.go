@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
@@ -91,7 +91,7 @@ func (e *exposed) check(o *Objects, all []*exposed) Result {
 		r.add(newFinding(state, object, "%s", message))
 	}
 
-	targetType, _ := podtargets.TargetType(e.svc, v1alpha1.TargetTypeNodePort, nil)
+	targetType, _ := targettype.Of(e.svc, v1alpha1.TargetTypeNodePort, nil)
 	if o.Tunnel && slices.ContainsFunc(e.svc.Spec.Ports, isSCTP) {
 		r.add(newFinding(Blocked, object, "The tunnel does not carry SCTP; remove those ports, or join without --tunnel"))
 	}

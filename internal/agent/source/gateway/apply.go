@@ -7,8 +7,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"k8s.io/apimachinery/pkg/types"
@@ -81,7 +81,7 @@ func (p *reconcilePass) writeUnlessWaiting(ctx context.Context, change syncer.Ch
 func (p *reconcilePass) write(ctx context.Context, change syncer.Change) error {
 	objects := syncer.Objects{Primary: &change, Origins: p.desired.origins[change.Desired]}
 	if change.Desired == nil {
-		objects.Origins = []string{syncer.OriginOf(change.Current)} // Obsolete objects are selected by origin, not by name.
+		objects.Origins = []string{hubname.OriginOf(change.Current)} // Obsolete objects are selected by origin, not by name.
 	}
 	next, _ := change.Desired.(*v1alpha1.Route)
 	current, _ := change.Current.(*v1alpha1.Route)
@@ -205,7 +205,7 @@ func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) 
 
 // isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
 func (p *reconcilePass) isAbandoned(l *clusterv1.LoadBalancer) bool {
-	key, _ := routing.Origin(kindGateway, l)
+	key, _ := hubname.OriginKey(kindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
 	stillExists := p.model.configuration[reference{kindGateway, key}] != nil
 	seenDeleted := p.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
@@ -42,7 +41,7 @@ func (b *binding) hubName() string {
 }
 
 func (b *binding) hubID() hubID {
-	return hubID{b.hubName(), routing.OriginOf(b.route.kind, keyOf(b.route))}
+	return hubID{b.hubName(), hubname.OriginFor(b.route.kind, keyOf(b.route))}
 }
 
 // translate converts one route for one Gateway, and attaches it to the listeners that accept it. The result is

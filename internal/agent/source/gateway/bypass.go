@@ -3,9 +3,9 @@ package gateway
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -29,7 +29,7 @@ func (b *binding) refuseNodePorts() {
 	defaults := b.model.defaults
 	for name, used := range b.backends {
 		shared := used.port
-		refusal := routing.RefuseNodePort(defaults.Tenant(), shared.service, shared.port, defaults.TargetType())
+		refusal := targettype.RefuseNodePort(defaults.Tenant(), shared.service, shared.port, defaults.TargetType())
 		if refusal == nil || !b.protected.Has(name) {
 			continue
 		}

@@ -10,7 +10,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -126,9 +128,9 @@ func (m *model) unusedByGateways() (unused []client.Object) {
 // isRenamed reports whether a needed RouteCertificate has the same Secret and data as old, under another name.
 // See routing.Resolver.KeepLoadedCopies.
 func (m *model) isRenamed(old *v1alpha1.RouteCertificate) bool {
-	secret, _ := routing.Origin(originSecret, old)
+	secret, _ := hubname.OriginKey(originSecret, old)
 	return slices.ContainsFunc(m.secrets[secret], func(use secretUse) bool {
-		return m.certificateUsers[use.name] > 0 && routing.SameCopy(old, m.certificates[use.name])
+		return m.certificateUsers[use.name] > 0 && secretcopy.Same(old, m.certificates[use.name])
 	})
 }
 
@@ -180,6 +182,6 @@ func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error
 	if companion, ok := o.(*v1.Service); ok {
 		return p.resolver.Release(ctx, keyOf(companion), kindService, companion.Labels[routing.LabelBackend])
 	}
-	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{syncer.OriginOf(o)}, Obsolete: []client.Object{o}})
+	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{hubname.OriginOf(o)}, Obsolete: []client.Object{o}})
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbaddress"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
@@ -71,7 +72,7 @@ func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earli
 	for _, next := range d.routes {
 		for name := range routespec.Certificates(next) {
 			if copied := m.certificates[name]; copied != nil {
-				d.allow(next, syncer.OriginOf(copied))
+				d.allow(next, hubname.OriginOf(copied))
 			}
 		}
 	}
@@ -242,7 +243,7 @@ func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) 
 		Spec: v1alpha1.RouteSpec{
 			ClassName:    g.class.Class,
 			LoadBalancer: g.hubName(),
-			Precedence:   routing.Precedence(origin),
+			Precedence:   routespec.Precedence(origin),
 		},
 	}
 	d.routes[hubIDOf(next)] = next

@@ -9,7 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -67,7 +67,7 @@ func TestObjectsOfIngressSourceAreNotDeleted(t *testing.T) {
   ownerReferences: [{apiVersion: networking.k8s.io/v1, kind: Ingress, name: web, uid: web}]}`)
 
 		f.start()
-		f.advance(syncer.RetentionPeriod + time.Hour)
+		f.advance(retention.Duration + time.Hour)
 		for _, o := range objects {
 			f.must(f.hub.Get(f.Context(), client.ObjectKeyFromObject(o), o))
 		}

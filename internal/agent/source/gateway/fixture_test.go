@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -69,7 +70,7 @@ var newScheme = sync.OnceValues(func() (*runtime.Scheme, error) {
 type fixture struct {
 	*testing.T
 	// secretNamespaces takes effect when the source starts.
-	secretNamespaces syncer.SecretNamespaces
+	secretNamespaces secretcopy.Namespaces
 
 	scheme      *runtime.Scheme
 	tenant, hub *fakeCluster

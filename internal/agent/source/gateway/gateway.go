@@ -6,7 +6,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbaddress"
@@ -31,7 +30,7 @@ type parent struct {
 // hubName returns the name of the LoadBalancer or Route for a parent.
 func (p *parent) hubName() string { return hubname.Hashed(p.GetName(), p.kind, p.GetNamespace()) }
 
-func (p *parent) hubID() hubID { return hubID{p.hubName(), routing.OriginOf(p.kind, keyOf(p))} }
+func (p *parent) hubID() hubID { return hubID{p.hubName(), hubname.OriginFor(p.kind, keyOf(p))} }
 
 type gateway struct {
 	*parent

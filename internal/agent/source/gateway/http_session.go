@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -86,7 +86,7 @@ func (b *binding) checkAffinityBackend(rule *v1alpha1.RouteRule, field string) e
 // work then.
 func (b *binding) checkPodTargets(used backend, field string) error {
 	// The resolver reports an invalid annotation.
-	targetType, _ := podtargets.TargetType(used.port.service, b.model.defaults.TargetType(), nil)
+	targetType, _ := targettype.Of(used.port.service, b.model.defaults.TargetType(), nil)
 	if targetType != v1alpha1.TargetTypePod && !isExternalName(used.port.service) {
 		return fmt.Errorf("%s cannot work through a node port; set the annotation %s to Pod on Service %s, or join with --tunnel",
 			field, v1alpha1.AnnotationTargetType, keyOf(used.port.service))

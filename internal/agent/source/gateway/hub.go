@@ -10,8 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -47,7 +46,7 @@ func idOf(o client.Object) objectID {
 // hubID identifies a LoadBalancer or Route. The name is not enough, because those of two origins can collide.
 type hubID struct{ name, origin string }
 
-func hubIDOf(o client.Object) hubID { return hubID{o.GetName(), syncer.OriginOf(o)} }
+func hubIDOf(o client.Object) hubID { return hubID{o.GetName(), hubname.OriginOf(o)} }
 
 // findOwn returns the object that has both the name and the origin of id, or nil.
 func findOwn[T client.Object](byName map[string]T, id hubID) T {
@@ -78,7 +77,7 @@ func subjectOf(o client.Object) reference {
 
 func originAnnotations(kind string, o client.Object) map[string]string {
 	return map[string]string{
-		v1alpha1.AnnotationOrigin:    routing.OriginOf(kind, keyOf(o)),
+		v1alpha1.AnnotationOrigin:    hubname.OriginFor(kind, keyOf(o)),
 		v1alpha1.AnnotationOriginUID: string(o.GetUID()),
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"reflect"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/utils/ptr"
@@ -27,7 +28,7 @@ type input struct {
 	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
 	assume func(reference) bool
 	// secretNamespaces says which Secrets get can read.
-	secretNamespaces syncer.SecretNamespaces
+	secretNamespaces secretcopy.Namespaces
 	// err is the first error of get. It makes the model unusable.
 	err error
 }
@@ -137,7 +138,7 @@ func readObject(ctx context.Context, from client.Reader, kind reflect.Type, key 
 func sortByAge[T client.Object](objects []T) {
 	keys := make(map[client.Object]string, len(objects))
 	for _, o := range objects {
-		keys[o] = routing.Precedence(o)
+		keys[o] = routespec.Precedence(o)
 	}
 	slices.SortStableFunc(objects, func(a, b T) int { return cmp.Compare(keys[a], keys[b]) })
 }

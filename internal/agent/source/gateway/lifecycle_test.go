@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -49,7 +50,7 @@ func TestMissingGatewayIsClosedAndRetained(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
 		s.loseGateway()
-		s.advance(syncer.RetentionPeriod - time.Minute)
+		s.advance(retention.Duration - time.Minute)
 		if l := s.loadBalancer(); l == nil || len(l.Spec.Ports) > 0 || s.servedRoute() != nil {
 			s.Fatalf("got LoadBalancer %+v, want one that serves nothing", l)
 		}

@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -83,7 +84,7 @@ func (p *reconcilePass) interimChange(change syncer.Change, t *routespec.Transit
 	case t.Closes():
 		interim.ObjectMeta = metav1.ObjectMeta{Name: current.Name, Annotations: current.Annotations}
 		if parent := p.model.hub.loadBalancers[current.Spec.LoadBalancer]; parent != nil {
-			p.desired.allow(interim, syncer.OriginOf(parent))
+			p.desired.allow(interim, hubname.OriginOf(parent))
 		}
 	default:
 		return syncer.Change{}, false

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -28,7 +29,7 @@ type servicePort struct {
 }
 
 // origin returns the origin of the TargetGroups for p.
-func (p *servicePort) origin() string { return routing.OriginOf(originService, keyOf(p.service)) }
+func (p *servicePort) origin() string { return hubname.OriginFor(originService, keyOf(p.service)) }
 
 // resolution holds the targets of a servicePort.
 type resolution struct {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/regex"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -105,7 +105,7 @@ func newRoute(o client.Object) *route {
 // Gateway. It also adds a route that has no Fairlead parent, because Fairlead may have to remove old entries from its
 // status.
 func (m *model) addRoute(r *route) {
-	r.precedence = routing.Precedence(r) + " " + r.kind
+	r.precedence = routespec.Precedence(r) + " " + r.kind
 	r.unreadable = checkReadable(gwv1.RouteReasonUnsupportedValue, r.kind, r)
 	if r.unreadable != nil {
 		r.backendRefs = nil

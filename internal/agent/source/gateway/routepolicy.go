@@ -10,10 +10,10 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -137,7 +137,7 @@ func copyPasswords(name string, key syncer.Key, secret *v1.Secret) (*v1alpha1.Ro
 	if secret == nil {
 		return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
 	}
-	passwords, err := routing.PasswordFile(secret, false)
+	passwords, err := secretcopy.PasswordFile(secret, false)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func copyPasswords(name string, key syncer.Key, secret *v1.Secret) (*v1alpha1.Ro
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name,
 			Annotations: map[string]string{
-				v1alpha1.AnnotationOrigin:             routing.OriginOf(originSecret, key),
+				v1alpha1.AnnotationOrigin:             hubname.OriginFor(originSecret, key),
 				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
 			},
 		},

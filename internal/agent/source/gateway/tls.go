@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -113,13 +113,13 @@ func (m *model) addCertificate(from *parent, ref gwv1.SecretObjectReference, rea
 	}
 
 	name := hubname.Unique(to.key.Name, originSecret, to.key.Namespace)
-	origin := routing.OriginOf(originSecret, to.key)
+	origin := hubname.OriginFor(originSecret, to.key)
 	var previous *v1alpha1.RouteCertificate
 	err := m.copySecret(to.key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		if secret != nil {
-			previous = routing.PreviousCopy(m.hub.certificates[name], origin)
+			previous = secretcopy.Previous(m.hub.certificates[name], origin)
 		}
-		return routing.CopySecret(name, origin, secret, m.hub.certificates[name])
+		return secretcopy.Certificate(name, origin, secret, m.hub.certificates[name])
 	})
 
 	switch {

@@ -9,10 +9,10 @@ import (
 	"reflect"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -147,7 +147,7 @@ func (m *model) updateSecret(key syncer.Key) bool {
 		if copied.Spec.Passwords != "" { // The Routes have the Secret's version.
 			return false
 		}
-		if m.keptCopies && !routing.SameCopy(copied, m.certificates[use.name]) {
+		if m.keptCopies && !secretcopy.Same(copied, m.certificates[use.name]) {
 			return false
 		}
 		m.certificates[copied.Name] = copied
@@ -183,8 +183,8 @@ func (m *model) sameForRoutes(a, b *v1.Service) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	targetTypeA, _ := podtargets.TargetType(a, m.defaults.TargetType(), nil)
-	targetTypeB, _ := podtargets.TargetType(b, m.defaults.TargetType(), nil)
+	targetTypeA, _ := targettype.Of(a, m.defaults.TargetType(), nil)
+	targetTypeB, _ := targettype.Of(b, m.defaults.TargetType(), nil)
 	return a.UID == b.UID &&
 		targetTypeA == targetTypeB &&
 		a.Annotations[kongPlugins] == b.Annotations[kongPlugins] &&

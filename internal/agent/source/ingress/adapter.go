@@ -202,8 +202,8 @@ func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 
 // owns reports whether route exists and was created for ing.
 func (*adapter) owns(ing *networkingv1.Ingress, route *v1alpha1.Route) bool {
-	origin := routing.OriginOf(kindIngress, client.ObjectKeyFromObject(ing))
-	return route != nil && syncer.OriginOf(route) == origin
+	origin := hubname.OriginFor(kindIngress, client.ObjectKeyFromObject(ing))
+	return route != nil && hubname.OriginOf(route) == origin
 }
 
 // routeOf returns the Route of ing, or nil.

@@ -9,12 +9,13 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -105,7 +106,7 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 		Service:    svc,
 		Port:       port,
 		TargetType: targetType,
-		Origin:     routing.OriginOf(kindIngress, b.key),
+		Origin:     hubname.OriginFor(kindIngress, b.key),
 		Groups:     b.groups,
 		Suffix:     "ingress",
 		Owner: metav1.OwnerReference{
@@ -129,7 +130,7 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 // access restriction and the Tenant forbids the node port through which clients could avoid that restriction.
 func (b *builder) resolve(ctx context.Context, name string, request routing.Request) (routing.Targets, error) {
 	if b.protected.Has(name) {
-		if refusal := routing.RefuseNodePort(b.Defaults.Tenant(), request.Service, request.Port, request.TargetType); refusal != nil {
+		if refusal := targettype.RefuseNodePort(b.Defaults.Tenant(), request.Service, request.Port, request.TargetType); refusal != nil {
 			return routing.Targets{Problems: refusal}, nil
 		}
 	}
@@ -163,12 +164,12 @@ func findPort(svc *v1.Service, ref networkingv1.ServiceBackendPort) (_ v1.Servic
 func (b *builder) targetType() v1alpha1.TargetType {
 	// The annotation means the same on an Ingress as on a Service.
 	asService := &v1.Service{ObjectMeta: b.ingress.ObjectMeta}
-	targetType, invalid := podtargets.TargetType(asService, b.Defaults.TargetType(), nil)
+	targetType, invalid := targettype.Of(asService, b.Defaults.TargetType(), nil)
 	for _, p := range invalid {
 		b.problems.Add(p.Reason, "The annotation %s of Ingress %s is invalid: %s", v1alpha1.AnnotationTargetType, b.key.Name, p.Message)
 	}
 	if b.Tunneled() {
-		return syncer.TargetTypeTunnel // It also overrides the annotations of Services.
+		return targettype.Tunnel // It also overrides the annotations of Services.
 	}
 	return targetType
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -15,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -41,7 +41,7 @@ func (b *builder) addCertificates(ctx context.Context, ing *networkingv1.Ingress
 // is none.
 func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, error) {
 	name := hubname.IngressCertificate(key)
-	origin := routing.OriginOf(kindSecret, key)
+	origin := hubname.OriginFor(kindSecret, key)
 
 	secret, err := b.readSecret(ctx, key)
 	if err != nil {
@@ -52,7 +52,7 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		return "", err
 	}
 
-	desired, invalid := routing.CopySecret(name, origin, secret, current)
+	desired, invalid := secretcopy.Certificate(name, origin, secret, current)
 	if invalid == nil {
 		b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
 		return name, nil
@@ -64,7 +64,7 @@ func (b *builder) addCertificate(ctx context.Context, key syncer.Key) (string, e
 		if err != nil {
 			return "", err
 		}
-		if routing.PreviousCopy(previous, origin) != nil {
+		if secretcopy.Previous(previous, origin) != nil {
 			b.problems.Add(feedback.ReasonInvalidCertificate, "HTTPS uses the previous certificate because Secret %s %v", shown, invalid)
 			return candidate, nil
 		}

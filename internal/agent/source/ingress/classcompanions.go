@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -98,7 +98,7 @@ func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool,
 // usesNodePort reports whether class has Ingresses, and they reach the port of companion in svc through a node port.
 func (r *adapter) usesNodePort(ctx context.Context, class *ingressClass, svc, companion *v1.Service) bool {
 	isUsed := func(port v1.ServicePort) bool { return slices.Contains(class.portsOf(svc), port.Port) }
-	targetType, _ := podtargets.TargetType(svc, class.targetType(r.Env), nil)
+	targetType, _ := targettype.Of(svc, class.targetType(r.Env), nil)
 	return targetType != v1alpha1.TargetTypePod && slices.ContainsFunc(companion.Spec.Ports, isUsed) && len(r.members(ctx, class, "")) > 0
 }
 

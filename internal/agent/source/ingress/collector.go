@@ -110,7 +110,7 @@ func releasesObjects(e syncer.WatchEvent[*v1alpha1.Route]) bool {
 // collectAfterCertificate decides when to look for unused hub objects after a RouteCertificate event. A copy of a
 // Secret that an Ingress refers to is probably needed, so its check is deferred and shared with others.
 func (c *collector) collectAfterCertificate(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
-	secret, isCopy := routing.Origin(kindSecret, e.Object)
+	secret, isCopy := hubname.OriginKey(kindSecret, e.Object)
 	switch {
 	case !isCopy || e.Gone() || keepsGeneration(e):
 		return nil
@@ -167,7 +167,7 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 
 	deletions := syncer.Objects{Obsolete: unused.objects()}
 	for _, obj := range deletions.Obsolete {
-		deletions.Origins = append(deletions.Origins, syncer.OriginOf(obj)) // They were selected by origin, not by name.
+		deletions.Origins = append(deletions.Origins, hubname.OriginOf(obj)) // They were selected by origin, not by name.
 	}
 	_, err = c.writer.Apply(ctx, deletions)
 	return recheck, err
@@ -191,7 +191,7 @@ func (c *collector) listBalancersAndCertificates(ctx context.Context) (garbage, 
 		return garbage{}, err
 	}
 	maps.DeleteFunc(certificates, func(_ syncer.Key, certificate *v1alpha1.RouteCertificate) bool {
-		_, isCopy := routing.Origin(kindSecret, certificate)
+		_, isCopy := hubname.OriginKey(kindSecret, certificate)
 		return !isCopy
 	})
 
@@ -221,9 +221,9 @@ func (c *collector) keepReplaced(
 			if copied == nil {
 				continue
 			}
-			inUse.Insert(syncer.OriginOf(copied))
+			inUse.Insert(hubname.OriginOf(copied))
 			if routing.WaitsForProxies(route) {
-				inProgress.Insert(syncer.OriginOf(copied))
+				inProgress.Insert(hubname.OriginOf(copied))
 			}
 		}
 	}
@@ -231,7 +231,7 @@ func (c *collector) keepReplaced(
 	previous := c.replacedAt
 	c.replacedAt = map[syncer.Key]time.Time{}
 	for key, copied := range unused.certificates {
-		switch origin := syncer.OriginOf(copied); {
+		switch origin := hubname.OriginOf(copied); {
 		case inProgress.Has(origin):
 			delete(unused.certificates, key)
 		case inUse.Has(origin):

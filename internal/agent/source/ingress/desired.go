@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
@@ -153,7 +152,7 @@ func (r *adapter) newBuilder(
 
 	if snapshot != nil {
 		b.hub = r.HubLive
-		b.groups = snapshot.ByOrigin[routing.OriginOf(kindIngress, b.key)]
+		b.groups = snapshot.ByOrigin[hubname.OriginFor(kindIngress, b.key)]
 		return b, nil
 	}
 	groups, err := r.podGroups(ctx, b.key)
@@ -468,18 +467,18 @@ func (b *builder) gatherInput(
 // newRoute returns the Ingress's Route without hosts and backends.
 func (b *builder) newRoute(at placement) *v1alpha1.Route {
 	annotations := map[string]string{
-		v1alpha1.AnnotationOrigin:    routing.OriginOf(kindIngress, b.key),
+		v1alpha1.AnnotationOrigin:    hubname.OriginFor(kindIngress, b.key),
 		v1alpha1.AnnotationOriginUID: string(b.ingress.UID),
 		v1alpha1.AnnotationClass:     at.requested,
 	}
-	syncer.CopyConsent(annotations, b.ingress)
+	hubname.CopyConsent(annotations, b.ingress)
 
 	return &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Name: hubname.IngressRoute(b.key), Annotations: annotations},
 		Spec: v1alpha1.RouteSpec{
 			ClassName:    at.class,
 			LoadBalancer: at.loadBalancer,
-			Precedence:   routing.Precedence(b.ingress),
+			Precedence:   routespec.Precedence(b.ingress),
 		},
 	}
 }

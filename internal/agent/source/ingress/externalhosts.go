@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -134,7 +135,7 @@ func (b *builder) resolveHost(ctx context.Context, name, host string, port int32
 		Host:      host,
 		Port:      syncer.TargetPort{Number: port},
 		Namespace: b.key.Namespace,
-		Origin:    routing.OriginOf(kindIngress, b.key),
+		Origin:    hubname.OriginFor(kindIngress, b.key),
 		Groups:    b.groups,
 		Purpose:   name,
 	})
@@ -164,7 +165,7 @@ func (b *builder) resolveNamedService(
 		Service:    svc,
 		Port:       port,
 		TargetType: b.targetType(),
-		Origin:     routing.OriginOf(kindIngress, b.key),
+		Origin:     hubname.OriginFor(kindIngress, b.key),
 		Groups:     b.groups,
 		Purpose:    " " + name,
 		Suffix:     "ingress",

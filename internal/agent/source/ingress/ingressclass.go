@@ -12,10 +12,11 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -125,7 +126,7 @@ func (c *ingressClass) request() lbclass.Request {
 // targetType returns the target type for the Services that neither select one nor belong to an Ingress.
 func (c *ingressClass) targetType(env *syncer.Env) v1alpha1.TargetType {
 	if env.Tunneled() {
-		return syncer.TargetTypeTunnel
+		return targettype.Tunnel
 	}
 	byDefault := strings.TrimSpace(c.spec.DefaultAnnotations[v1alpha1.AnnotationTargetType])
 	return cmp.Or(v1alpha1.TargetType(byDefault), env.Defaults.TargetType())
@@ -150,14 +151,14 @@ func (c *ingressClass) references(namespace string) []string {
 	blank := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Namespace: namespace}}
 	refs := references(ingressnginx.WithDefaults(blank, c.spec))
 	if secret, ok := c.defaultCertificate(); ok {
-		refs = append(refs, routing.OriginOf(kindSecret, secret))
+		refs = append(refs, hubname.OriginFor(kindSecret, secret))
 	}
 	for _, reference := range c.spec.ClientCASecrets {
 		shared, name, _ := strings.Cut(reference, "/")
-		refs = append(refs, routing.OriginOf(kindSecret, syncer.Key{Namespace: shared, Name: name}))
+		refs = append(refs, hubname.OriginFor(kindSecret, syncer.Key{Namespace: shared, Name: name}))
 	}
 	if svc := c.spec.DefaultBackend; svc != nil {
-		refs = append(refs, routing.OriginOf(kindService, syncer.Key{Namespace: svc.Namespace, Name: svc.Name}))
+		refs = append(refs, hubname.OriginFor(kindService, syncer.Key{Namespace: svc.Namespace, Name: svc.Name}))
 	}
 	return refs
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
@@ -44,27 +43,27 @@ func LoadBalancerName(origin string) string {
 	return name
 }
 
-func ingressOf(o metav1.Object) (syncer.Key, bool) { return routing.Origin(kindIngress, o) }
+func ingressOf(o metav1.Object) (syncer.Key, bool) { return hubname.OriginKey(kindIngress, o) }
 
 // sharedOrigins returns the origins of the hub objects that the Route of main, or of one of its canaries, may refer
 // to: main's TargetGroups, the LoadBalancer, and the copies of Secrets. syncer.Writer checks references against them,
 // because names in the hub can collide.
 func (c *ingressClass) sharedOrigins(main *networkingv1.Ingress, class string) []string {
 	origins := []string{
-		routing.OriginOf(kindIngress, client.ObjectKeyFromObject(main)),
+		hubname.OriginFor(kindIngress, client.ObjectKeyFromObject(main)),
 		c.origin(class).String(),
 	}
 	for _, secret := range ingressnginx.SecretsOf(main) {
-		origins = append(origins, routing.OriginOf(kindSecret, secret))
+		origins = append(origins, hubname.OriginFor(kindSecret, secret))
 	}
 	if secret, ok := c.defaultCertificate(); ok {
-		origins = append(origins, routing.OriginOf(kindSecret, secret))
+		origins = append(origins, hubname.OriginFor(kindSecret, secret))
 	}
 	return origins
 }
 
 func byAge(a, b *networkingv1.Ingress) int {
-	return cmp.Compare(routing.Precedence(a), routing.Precedence(b))
+	return cmp.Compare(routespec.Precedence(a), routespec.Precedence(b))
 }
 
 // generatedHostname returns the DNS name that Fairlead gives ing under the cluster's domain, or "". That is

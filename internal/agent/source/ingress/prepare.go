@@ -9,10 +9,10 @@ import (
 	"fmt"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -84,7 +84,7 @@ func (b *builder) readCASecret(ctx context.Context, p *ingressnginx.Prepared, an
 		return nil, nil
 	}
 
-	if skipped := translate.CheckSkippedCA(string(secret.Data[routing.CAKey])); skipped != nil {
+	if skipped := translate.CheckSkippedCA(string(secret.Data[secretcopy.CAKey])); skipped != nil {
 		b.problems.Add(feedback.ReasonInvalidCertificate, "The key ca.crt of Secret %s %v", key.Name, skipped)
 	}
 	return secret, nil

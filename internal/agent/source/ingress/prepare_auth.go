@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -36,7 +36,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		return err
 	}
 
-	passwords, invalid := routing.PasswordFile(secret, needs.PasswordsAreMap)
+	passwords, invalid := secretcopy.PasswordFile(secret, needs.PasswordsAreMap)
 	if invalid != nil {
 		p.Refusals["auth-secret"] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
 		if current != nil {
@@ -51,7 +51,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		ObjectMeta: metav1.ObjectMeta{
 			Name: p.Credentials,
 			Annotations: map[string]string{
-				v1alpha1.AnnotationOrigin:             routing.OriginOf(kindSecret, key),
+				v1alpha1.AnnotationOrigin:             hubname.OriginFor(kindSecret, key),
 				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
 			},
 		},
@@ -138,7 +138,7 @@ func (b *builder) authenticatorTLS(ctx context.Context, p *ingressnginx.Prepared
 		return nil, nil
 	}
 
-	bundle, invalid := translate.CABundle(string(secret.Data[routing.CAKey]))
+	bundle, invalid := translate.CABundle(string(secret.Data[secretcopy.CAKey]))
 	if invalid != nil {
 		p.Refusals[annotation] = ingressnginx.Unverifiable + fmt.Sprintf("names Secret %s, whose ca.crt %v", secret.Name, invalid)
 		return nil, nil
@@ -165,8 +165,8 @@ func (b *builder) prepareClientAuth(ctx context.Context, p *ingressnginx.Prepare
 	}
 
 	auth := needs.ClientAuth
-	auth.CABundle = strings.ToValidUTF8(string(secret.Data[routing.CAKey]), "?")
-	auth.CRL = strings.ToValidUTF8(string(secret.Data[routing.CRLKey]), "?")
+	auth.CABundle = strings.ToValidUTF8(string(secret.Data[secretcopy.CAKey]), "?")
+	auth.CRL = strings.ToValidUTF8(string(secret.Data[secretcopy.CRLKey]), "?")
 	checked, invalid := translate.ClientAuth(&auth)
 	switch {
 	case invalid != nil:

@@ -14,6 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -38,7 +40,7 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepare
 	key := syncer.Key{Namespace: secret.Namespace, Name: secret.Name}
 
 	// This omits private keys and anything else that ca.crt may contain.
-	bundle, invalid := translate.CABundle(string(secret.Data[routing.CAKey]))
+	bundle, invalid := translate.CABundle(string(secret.Data[secretcopy.CAKey]))
 	if invalid != nil {
 		p.Refusals[annotation] = fmt.Sprintf("names Secret %s, whose ca.crt %v", key.Name, invalid)
 		return nil
@@ -57,10 +59,10 @@ func (b *builder) prepareBackendTLS(ctx context.Context, p *ingressnginx.Prepare
 	if err != nil {
 		return err
 	}
-	origin := routing.OriginOf(kindSecret, key)
-	desired, invalid := routing.CopySecret(name, origin, secret, current)
+	origin := hubname.OriginFor(kindSecret, key)
+	desired, invalid := secretcopy.Certificate(name, origin, secret, current)
 	if invalid != nil {
-		desired = routing.PreviousCopy(current, origin)
+		desired = secretcopy.Previous(current, origin)
 		if desired == nil {
 			p.Refusals[annotation] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
 			return nil
@@ -94,7 +96,7 @@ func (b *builder) checkAffinity(ctx context.Context, p *ingressnginx.Prepared, a
 		if svc == nil || svc.Spec.Type == v1.ServiceTypeExternalName {
 			continue
 		}
-		if targetType, _ := podtargets.TargetType(svc, b.targetType(), nil); targetType != v1alpha1.TargetTypePod {
+		if targetType, _ := targettype.Of(svc, b.targetType(), nil); targetType != v1alpha1.TargetTypePod {
 			p.Refusals[annotation] = fmt.Sprintf("cannot work for Service %s, as %s", name, needsPodTargets)
 			return nil
 		}

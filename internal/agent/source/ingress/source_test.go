@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -605,7 +606,7 @@ func TestVanishedIngressIsServedForRetentionPeriod(t *testing.T) {
 
 		f.start()
 		f.wantWarning(&networkingv1.Ingress{}, feedback.ReasonIngressesMissing, "shop/cart")
-		f.advance(syncer.RetentionPeriod - time.Hour)
+		f.advance(retention.Duration - time.Hour)
 		wantCount[*v1alpha1.Route](f, f.hub, 1)
 
 		f.advance(2 * time.Hour)

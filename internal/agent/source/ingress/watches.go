@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -51,13 +52,13 @@ func references(o client.Object) []string {
 	}
 
 	for _, key := range ingressnginx.ServicesOf(ing) {
-		refs = append(refs, routing.OriginOf(kindService, key))
+		refs = append(refs, hubname.OriginFor(kindService, key))
 	}
 	for _, key := range ingressnginx.SecretsOf(ing) {
-		refs = append(refs, routing.OriginOf(kindSecret, key))
+		refs = append(refs, hubname.OriginFor(kindSecret, key))
 	}
 	for _, key := range ingressnginx.ConfigMapsOf(ing) {
-		refs = append(refs, routing.OriginOf(kindConfigMap, key))
+		refs = append(refs, hubname.OriginFor(kindConfigMap, key))
 	}
 	for _, host := range ingressnginx.AuthenticatorHosts(ing) {
 		refs = append(refs, authenticatorReference(host))
@@ -166,7 +167,7 @@ func affectedByTargetGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.
 }
 
 func (r *adapter) affectedByCertificate(ctx context.Context, e syncer.WatchEvent[*v1alpha1.RouteCertificate]) []syncer.Key {
-	secret, isCopy := routing.Origin(kindSecret, e.Object)
+	secret, isCopy := hubname.OriginKey(kindSecret, e.Object)
 	if !isCopy || e.Type == syncer.Listed {
 		return nil
 	}
@@ -208,7 +209,7 @@ func keepsGeneration[T syncer.Object](e syncer.WatchEvent[T]) bool {
 
 // users returns the Ingresses that refer to an object, and the canaries that may inherit from them.
 func (r *adapter) users(ctx context.Context, kind string, object syncer.Key) []syncer.Key {
-	reference := routing.OriginOf(kind, object)
+	reference := hubname.OriginFor(kind, object)
 	keys := append(r.referring(ctx, reference), r.inheriting(ctx, reference, object.Namespace)...)
 	if len(keys) == 0 {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/internal/model/targetstate"
 )
 
@@ -78,7 +78,7 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 		return targets, until
 	}
 	current := p.localIsCurrent()
-	retention := syncer.EvaluateRetention(p.Hub.Annotations[v1alpha1.AnnotationRetainUntil], p.Now)
+	period := retention.Evaluate(p.Hub.Annotations[v1alpha1.AnnotationRetainUntil], p.Now)
 	for i := range p.Hub.Spec.Targets {
 		t := *p.Hub.Spec.Targets[i].DeepCopy()
 		if uids[t.UID] || names[t.Name] || len(targets) == targetstate.MaxTargets {
@@ -89,8 +89,8 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 			if drained(p.Hub, t.UID) {
 				continue
 			}
-		case !current && !retention.Expired:
-			until = retention.Until
+		case !current && !period.Expired:
+			until = period.Until
 		default:
 			t.State = v1alpha1.TargetDraining
 		}

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -17,7 +17,7 @@ type RetentionInput struct {
 	// Deleted reports whether a watch observed the deletion of a Node.
 	Deleted func(uid string) bool
 	// Retention is the period for which the targets of missing Nodes are, or would be, kept.
-	Retention syncer.Retention
+	Retention retention.Period
 }
 
 // RetainedTargets returns the targets to keep although their Nodes are missing, and the time at

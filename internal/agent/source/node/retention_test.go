@@ -7,7 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/node"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,7 +15,7 @@ import (
 
 func TestRetainedTargets(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	later, day := now.Add(time.Hour), now.Add(syncer.RetentionPeriod)
+	later, day := now.Add(time.Hour), now.Add(retention.Duration)
 	target := func(n int) v1alpha1.Target {
 		return v1alpha1.Target{Name: fmt.Sprint("n", n), UID: fmt.Sprint("u", n), Addresses: []string{fmt.Sprint("10.0.0.", n)}}
 	}
@@ -54,7 +54,7 @@ func TestRetainedTargets(t *testing.T) {
 			Have:      c.have,
 			Nodes:     c.nodes,
 			Deleted:   func(uid string) bool { return uid == c.deleted },
-			Retention: syncer.EvaluateRetention(retainUntil, now),
+			Retention: retention.Evaluate(retainUntil, now),
 		})
 		got := ""
 		for _, h := range retained {

@@ -11,7 +11,10 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -108,7 +111,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	have := map[int][]v1alpha1.Target{}
 	for i := range list.Items {
 		g := &list.Items[i]
-		if index, ok := nodetargets.Index(g.Name); ok && syncer.OriginOf(g) == "" {
+		if index, ok := nodetargets.Index(g.Name); ok && hubname.OriginOf(g) == "" {
 			groups[index] = g
 			have[index] = g.Spec.Targets
 		}
@@ -216,7 +219,7 @@ func (r *nodes) retainTargets(
 	if first != nil {
 		retainUntil = first.Annotations[v1alpha1.AnnotationRetainUntil]
 	}
-	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Retention: syncer.EvaluateRetention(retainUntil, time.Now())}
+	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Retention: retention.Evaluate(retainUntil, time.Now())}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
@@ -228,7 +231,7 @@ func (r *nodes) retainTargets(
 	text := until.UTC().Format(time.RFC3339)
 	if !m.Retention.Recorded {
 		r.Log.Warn("keeping targets because most Nodes are missing and the agent did not see them being deleted", "nodes", len(retained), "until", text)
-		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
+		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: feedback.ReasonNodesMissing,
 			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; "+
 				"the cluster may have been restored from a backup. They remain load balancer targets until %s. "+
 				"To remove them sooner, ask the hub administrator to set an earlier time "+

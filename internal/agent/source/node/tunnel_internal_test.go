@@ -8,13 +8,14 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
 type tunnelDefaults struct{ tenantDefaults }
 
-func (tunnelDefaults) TargetType() v1alpha1.TargetType { return syncer.TargetTypeTunnel }
+func (tunnelDefaults) TargetType() v1alpha1.TargetType { return targettype.Tunnel }
 
 func TestNodesLeaveLastAndReturnFirst(t *testing.T) {
 	scheme, err := kubeclient.Scheme()

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -368,7 +369,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		if podtargets.LacksNodePorts(s) {
+		if targettype.LacksNodePorts(s) {
 			want = Build(withDiscardPorts(s), asked, l)
 		} else {
 			want = Build(s, asked, l)

@@ -12,10 +12,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -121,7 +121,7 @@ func agentResult(s *v1.Service, withCloud bool) controllerResult {
 		return d
 	}
 	w := service.Build(s, "", nil)
-	if chosen, _ := podtargets.TargetType(s, "", nil); chosen == "Pod" {
+	if chosen, _ := targettype.Of(s, "", nil); chosen == "Pod" {
 		w = service.BuildForPods(s, "", nil, nil)
 	}
 	if filter.Fronts(s) {

@@ -100,7 +100,7 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 	if class != "" {
 		w.Annotations[v1alpha1.AnnotationClass] = class
 	}
-	syncer.CopyConsent(w.Annotations, s)
+	hubname.CopyConsent(w.Annotations, s)
 	w.setIPFamilies(s)
 	return w
 }

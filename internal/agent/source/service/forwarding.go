@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -225,7 +226,7 @@ func directRequest(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBal
 	if obstacle := directObstacle(f, s, class); obstacle != "" {
 		return requestImpossible, obstacle
 	}
-	if needsNodePorts && podtargets.LacksNodePorts(s) {
+	if needsNodePorts && targettype.LacksNodePorts(s) {
 		return requestImpossible, obstacleNoNodePorts
 	}
 	again := diagnostic.Truncate(s.Annotations[v1alpha1.AnnotationProbeDirect], 63)

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -55,7 +56,7 @@ func (r *adapter) planForwarding(
 // hasClusterPolicy reports whether l was built for externalTrafficPolicy Cluster. That shows only with
 // Node targets. l may be nil.
 func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
-	return l != nil && podtargets.SetOf(&l.Spec) == "" && l.Spec.HealthCheck == nil
+	return l != nil && targettype.PodSet(&l.Spec) == "" && l.Spec.HealthCheck == nil
 }
 
 // forwardingWithoutClass chooses between NAT and direct forwarding while the Service's LoadBalancerClass is

@@ -12,9 +12,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 )
@@ -109,11 +109,11 @@ func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time
 		return e.Backend, until
 	}
 
-	retention := syncer.EvaluateRetention(e.RetainUntil, e.Now)
-	if retention.Expired {
+	period := retention.Evaluate(e.RetainUntil, e.Now)
+	if period.Expired {
 		return nil, time.Time{}
 	}
-	return e.Have, retention.Until
+	return e.Have, period.Until
 }
 
 // BackendProblem returns the problem to report if the load balancer that Fairlead forwards to has

@@ -10,9 +10,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
-	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/retention"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -122,11 +122,11 @@ func TestRetainBackend(t *testing.T) {
 		{"new", service.RetentionInput{Backend: fresh}, fresh, 0, ""},
 		{"another address", service.RetentionInput{Have: old, Backend: fresh}, fresh, 0, ""},
 		{"none yet", service.RetentionInput{}, nil, 0, feedback.ReasonNoBackend},
-		{"removal not observed", service.RetentionInput{Have: old}, old, syncer.RetentionPeriod, feedback.ReasonBackendMissing},
+		{"removal not observed", service.RetentionInput{Have: old}, old, retention.Duration, feedback.ReasonBackendMissing},
 		{"removal observed", service.RetentionInput{Have: old, RemovalObserved: true}, nil, 0, feedback.ReasonNoBackend},
 		{"already retained", service.RetentionInput{Have: old, RetainUntil: in(time.Hour)}, old, time.Hour, feedback.ReasonBackendMissing},
 		{"deadline passed", service.RetentionInput{Have: old, RetainUntil: in(0)}, nil, 0, feedback.ReasonNoBackend},
-		{"invalid deadline", service.RetentionInput{Have: old, RetainUntil: "tomorrow"}, old, syncer.RetentionPeriod, feedback.ReasonBackendMissing},
+		{"invalid deadline", service.RetentionInput{Have: old, RetainUntil: "tomorrow"}, old, retention.Duration, feedback.ReasonBackendMissing},
 		{"back", service.RetentionInput{Have: old, Backend: old, RetainUntil: in(time.Hour)}, old, 0, ""},
 	} {
 		c.e.Now = now

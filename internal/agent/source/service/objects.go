@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -35,7 +36,7 @@ func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*dis
 			return false
 		}
 		// Other EndpointSlices do not affect a Service that is certain to use every Node's ports.
-		t, problems := podtargets.TargetType(s, tenantType, nil)
+		t, problems := targettype.Of(s, tenantType, nil)
 		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0 && !podtargets.IsLocal(s)
 	})
 }
@@ -80,7 +81,7 @@ func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.S
 }
 
 func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
-	return g != nil && syncer.OriginOf(g) == hubname.ServiceOrigin(key)
+	return g != nil && hubname.OriginOf(g) == hubname.ServiceOrigin(key)
 }
 
 // Dependencies returns the Service's TargetGroups. It may miss a Pod TargetGroup that is not cached
@@ -105,7 +106,7 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []c
 // objects returns the hub objects of a Service. It records any problems with the Service's targets
 // in want.Problems.
 func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
-	key, podSet := Key(s), podtargets.SetOf(&want.Spec)
+	key, podSet := Key(s), targettype.PodSet(&want.Spec)
 	backend, pods, err := r.groups(ctx, key, snapshot)
 	if err != nil {
 		return set, err
@@ -135,14 +136,14 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		// has accepted those TargetGroups. Other changes, such as source ranges, are applied
 		// immediately.
 		set.Fallback = set.Primary
-		if l != nil && podtargets.SetOf(&l.Spec) != podSet {
+		if l != nil && targettype.PodSet(&l.Spec) != podSet {
 			kept := *want
 			kept.KeepTargets(l)
 			if kubeProxyOptOut(s) != "" {
 				kept.Spec.Forwarding = want.Spec.Forwarding // The manager may never accept the Pods.
 			}
 			set.Fallback = r.loadBalancer(key, kept, l)
-			if len(have) == 0 || podWait > 0 || !accepted && podtargets.SetOf(&l.Spec) == "" {
+			if len(have) == 0 || podWait > 0 || !accepted && targettype.PodSet(&l.Spec) == "" {
 				set.Primary = set.Fallback
 			}
 		}
@@ -156,7 +157,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	// Delete the old Pod TargetGroups only after all proxies have applied the LoadBalancer's new
 	// selector.
 	for i := range pods {
-		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && podtargets.SetOf(&l.Spec) == podSet && Programmed(l) {
+		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && targettype.PodSet(&l.Spec) == podSet && Programmed(l) {
 			set.Obsolete = append(set.Obsolete, &pods[i])
 		}
 	}
@@ -225,7 +226,7 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 // rejections to want.Problems. A LoadBalancer that forwards to node ports switches to Pods only after that, so
 // that the switch causes no outage.
 func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
-	set, accepted := podtargets.SetOf(&want.Spec), true
+	set, accepted := targettype.PodSet(&want.Spec), true
 	for _, g := range groups {
 		if g.Labels[v1alpha1.LabelPods] != set {
 			continue

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,7 +21,7 @@ import (
 // targetTypeOf is like podtargets.TargetType, and names the annotation in the problems.
 func targetTypeOf(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []Problem) {
 	const field = "metadata.annotations[" + v1alpha1.AnnotationTargetType + "]"
-	targetType, invalid := podtargets.TargetType(s, tenant, existing)
+	targetType, invalid := targettype.Of(s, tenant, existing)
 
 	var problems []Problem
 	for _, p := range invalid {
@@ -42,7 +43,7 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 	pods := podtargets.Resolve(s, followRenamedPorts(s, before.Ports, from))
 	w := newDesired(s, class, "")
 	w.Pods = pods.Targets
-	set := podtargets.SetOf(&before)
+	set := targettype.PodSet(&before)
 	for i, p := range s.Spec.Ports {
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
 		if pods.Ports[i] == 0 && len(pods.Targets) > 0 {

@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -57,7 +57,7 @@ func TestTargetType(t *testing.T) {
 		"no node ports":     {manual(0), node, nil, pod, 0},
 		"manual node ports": {manual(31080), node, nil, node, 0},
 	} {
-		if got, problems := podtargets.TargetType(c.s, c.tenant, c.existing); got != c.want || len(problems) != c.problems {
+		if got, problems := targettype.Of(c.s, c.tenant, c.existing); got != c.want || len(problems) != c.problems {
 			t.Errorf("%s: got %s and %+v, want %s and %d problems", name, got, problems, c.want, c.problems)
 		}
 	}
@@ -161,7 +161,7 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 		"port added":      {service.BuildForPods(web(dualStack, dnsPort), "", l, from(81, 54)), false},
 		"new target port": {service.BuildForPods(web(dualStack), "", l, from(82, 0)), true},
 	} {
-		if got := podtargets.SetOf(&c.next.Spec) != podtargets.SetOf(&l.Spec); got != c.changed {
+		if got := targettype.PodSet(&c.next.Spec) != targettype.PodSet(&l.Spec); got != c.changed {
 			t.Errorf("%s: selector changed = %t, want %t", name, got, c.changed)
 		}
 	}

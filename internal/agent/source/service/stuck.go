@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -50,7 +51,7 @@ func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.Loa
 	missing := false
 	configured := v.Status == metav1.ConditionTrue || v.Reason == clusterv1.ReasonNoHealthyTargets ||
 		v.Reason == clusterv1.ReasonTargetsUnreachable || v.Reason == clusterv1.ReasonConnectionsBlocked
-	if configured && podtargets.SetOf(&l.Spec) == "" {
+	if configured && targettype.PodSet(&l.Spec) == "" {
 		from, err := r.endpointSlices(ctx, s)
 		if err != nil {
 			return v, 0, err

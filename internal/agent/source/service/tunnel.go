@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
@@ -57,7 +58,7 @@ func (w *Desired) reportTunnelProblem(problem *diagnostic.Problem, have map[int]
 func (w *Desired) targetSet(s *v1.Service) syncer.TargetSet {
 	set := syncer.TargetSet{
 		Origin:    hubname.ServiceOrigin(Key(s)),
-		Name:      podtargets.SetOf(&w.Spec),
+		Name:      targettype.PodSet(&w.Spec),
 		Exclusive: true,
 		Namespace: s.Namespace,
 		Targets:   w.Pods,

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
@@ -31,7 +31,7 @@ func TestTunnelRefusesOnlySCTPPorts(t *testing.T) {
 func TestTunnelOverridesNodePortAnnotation(t *testing.T) {
 	s := &v1.Service{}
 	s.Annotations = map[string]string{v1alpha1.AnnotationTargetType: string(v1alpha1.TargetTypeNodePort)}
-	got, problems := podtargets.TargetType(s, syncer.TargetTypeTunnel, nil)
+	got, problems := targettype.Of(s, targettype.Tunnel, nil)
 	if got != v1alpha1.TargetTypePod || len(problems) != 1 || !strings.Contains(problems[0].Message, "remove the annotation") {
 		t.Errorf("got %s and %v", got, problems)
 	}
@@ -41,7 +41,7 @@ type tunnelDefaults struct{ syncer.Defaults }
 
 func (tunnelDefaults) Class() string                   { return "edge" }
 func (tunnelDefaults) Tenant() *v1alpha1.Tenant        { return nil }
-func (tunnelDefaults) TargetType() v1alpha1.TargetType { return syncer.TargetTypeTunnel }
+func (tunnelDefaults) TargetType() v1alpha1.TargetType { return targettype.Tunnel }
 
 func (tunnelDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{}}}

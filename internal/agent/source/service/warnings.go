@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/lbaddress"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -134,7 +135,7 @@ func (w *Desired) sourceNATWarnings(s *v1.Service, obstacle string) (warnings []
 		return nil
 	}
 
-	if state != stateDirect && s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && podtargets.SetOf(&w.Spec) == "" {
+	if state != stateDirect && s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && targettype.PodSet(&w.Spec) == "" {
 		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: feedback.ReasonSourceNAT,
 			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; " +
 				"set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or ask the hub administrator for a class that preserves client IPs"})

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	v1 "k8s.io/api/core/v1"
@@ -185,7 +186,7 @@ func (t *Table) readHub(ctx context.Context) (hubState, error) {
 	for i := range groups.Items {
 		g := &groups.Items[i]
 		if g.DeletionTimestamp == nil {
-			hub.origins[g.Labels[v1alpha1.LabelPods]] = syncer.OriginOf(g)
+			hub.origins[g.Labels[v1alpha1.LabelPods]] = hubname.OriginOf(g)
 		}
 		if g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes && g.HasServingTarget() {
 			hub.hasNodes = hub.hasNodes || g.Status.ObservedGeneration >= g.Generation

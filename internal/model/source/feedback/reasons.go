@@ -36,6 +36,9 @@ const (
 	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
 	// class.
 	ReasonNoInternalClass = "NoInternalClass"
+	// ReasonNodesMissing: most Nodes disappeared, but the agent did not see them being deleted; check
+	// whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours.
+	ReasonNodesMissing = "NodesMissing"
 	// ReasonProtectionIgnored: a policy or annotation of another implementation may restrict access to
 	// a Gateway or route, and Fairlead does not apply it; replace it with a RoutePolicy, and delete it.
 	ReasonProtectionIgnored = "ProtectionIgnored"

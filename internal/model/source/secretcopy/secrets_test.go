@@ -1,11 +1,11 @@
-package routing_test
+package secretcopy_test
 
 import (
 	"maps"
 	"slices"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -18,7 +18,7 @@ func TestTrimSecretKeepsOnlyWhatRoutesUse(t *testing.T) {
 			"alice": []byte("$apr1$salt$hash\n"), "auth": nil, "ca.crl": nil, "ca.crt": nil, "tls.key": nil, "token": []byte("private"),
 			"bob": []byte("abNANd1rDfiNc"),
 		}}
-		if _, err := routing.TrimSecret(secret); err != nil {
+		if _, err := secretcopy.Trim(secret); err != nil {
 			t.Fatal(err)
 		}
 		if got := slices.Sorted(maps.Keys(secret.Data)); !slices.Equal(got, want) {

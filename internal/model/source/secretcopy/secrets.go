@@ -1,4 +1,4 @@
-package routing
+package secretcopy
 
 import (
 	"errors"
@@ -27,9 +27,9 @@ var passwordHash = regexp.MustCompile(
 // IsPasswordHash reports whether value looks like the part of an htpasswd line after the user name.
 func IsPasswordHash(value []byte) bool { return passwordHash.Match(value) }
 
-// TrimSecret is a cache transform that keeps only certificates, their keys and password hashes. The agent
+// Trim is a cache transform that keeps only certificates, their keys and password hashes. The agent
 // caches Secrets for Ingresses and Gateways, and this keeps unrelated credentials out of its memory.
-func TrimSecret(object any) (any, error) {
+func Trim(object any) (any, error) {
 	secret, ok := object.(*v1.Secret)
 	if !ok {
 		return object, nil

@@ -1,17 +1,17 @@
-package syncer
+package secretcopy
 
 import (
 	"fmt"
 	"slices"
 )
 
-// SecretNamespaces lists the namespaces in which the agent may read Secrets. An empty list allows all
+// Namespaces lists the namespaces in which the agent may read Secrets. An empty list allows all
 // namespaces.
-type SecretNamespaces []string
+type Namespaces []string
 
 // Check returns an error if the agent may not read the Secrets of a namespace. The message has no subject, so
 // the caller must put the Secret's name before it.
-func (n SecretNamespaces) Check(namespace string) error {
+func (n Namespaces) Check(namespace string) error {
 	if len(n) == 0 || slices.Contains(n, namespace) {
 		return nil
 	}
