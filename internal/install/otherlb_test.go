@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -150,7 +151,7 @@ func TestRefusalKeepsServicesOfOtherLoadBalancer(t *testing.T) {
 		setAnnotation + " in tenant prod": func(f *fixture) {
 			l := loadBalancerFor("prod", "Service/shop/legacy")
 			l.Name = hubname.For(service.Key(legacyService()))
-			l.Spec = service.BuildFronting(legacyService(), "", nil).Spec
+			l.Spec = servicespec.BuildFronting(legacyService(), "", nil).Spec
 			f.hubAPI.add(l)
 		},
 	} {

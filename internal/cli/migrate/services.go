@@ -8,8 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -21,12 +21,12 @@ const ingressController = ingress.Controller
 // exposed is a Service of type LoadBalancer, and what the agent would request for it.
 type exposed struct {
 	svc       *corev1.Service
-	want      service.Desired
+	want      servicespec.Request
 	addresses sets.Set[string]
 }
 
 func newExposed(svc *corev1.Service) *exposed {
-	want := service.Preview(svc)
+	want := servicespec.Preview(svc)
 	addresses := sets.New[string](want.Spec.Addresses...).Insert(want.Spec.PublishedAddresses...)
 	return &exposed{svc: svc, want: want, addresses: addresses}
 }

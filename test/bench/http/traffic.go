@@ -15,7 +15,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/test/bench/stats"
@@ -144,7 +144,7 @@ func (b *bench) createLoadBalancers(count int) (urls []string) {
 	class := v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: fleet.ProxyPool}, AddressPools: []string{large.Name}}
 	must(b.Hub.API.Create(b.ctx, &v1alpha1.LoadBalancerClass{ObjectMeta: large, Spec: class}))
 
-	template := service.Build(&corev1.Service{Spec: corev1.ServiceSpec{
+	template := servicespec.Build(&corev1.Service{Spec: corev1.ServiceSpec{
 		Type:       corev1.ServiceTypeLoadBalancer,
 		IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
 		Ports:      []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: layer4Port, NodePort: firstNodePort}},

@@ -13,8 +13,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	agentservice "fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -297,7 +297,7 @@ func (t *simulatedTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: simulatedPort, NodePort: int32(simulatedNodePort + i)}},
 		},
 	}
-	w := agentservice.Build(s, t.class, nil)
+	w := servicespec.Build(s, t.class, nil)
 	w.Spec.HealthCheck = t.healthCheck
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.name, Name: s.Name + "-simulation", Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}},

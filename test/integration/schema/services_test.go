@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -51,9 +52,9 @@ func generateService(r *rand.Rand, ports, ranges int) *corev1.Service {
 // testGeneratedServices checks that the hub accepts whatever the agent builds from a Service.
 func testGeneratedServices(t *testing.T, h *hub) {
 	namespace, r := h.namespace(t), rand.New(rand.NewPCG(1, 2))
-	check := func(s *corev1.Service, w service.Desired) {
+	check := func(s *corev1.Service, w servicespec.Request) {
 		t.Helper()
-		l := w.LoadBalancer(hubname.For(service.Key(s)), nil, "edge")
+		l := (service.Desired{Request: w}).LoadBalancer(hubname.For(service.Key(s)), nil, "edge")
 		l.Namespace = namespace
 		if err := h.API.Create(t.Context(), l.DeepCopy(), client.DryRunAll); err != nil {
 			t.Errorf("annotations %.40q: %.300v", s.Annotations, err)
@@ -64,9 +65,9 @@ func testGeneratedServices(t *testing.T, h *hub) {
 	}
 	for _, c := range []struct{ ports, ranges, served int }{{1000, 2000, 1000}, {1001, 1, 1000}, {1, 2001, 0}} {
 		s := generateService(r, c.ports, c.ranges)
-		w := service.Build(s, "", nil)
+		w := servicespec.Build(s, "", nil)
 		check(s, w)
-		failed := slices.ContainsFunc(w.Problems, func(p service.Problem) bool { return p.Fatal || p.Port != 0 })
+		failed := slices.ContainsFunc(w.Problems, func(p servicespec.Problem) bool { return p.Fatal || p.Port != 0 })
 		if len(w.Spec.Ports) != c.served || failed != (c.served < c.ports) {
 			t.Errorf("%+v: got %d ports and problems %+v", c, len(w.Spec.Ports), w.Problems)
 		}
@@ -86,7 +87,7 @@ func testGeneratedServices(t *testing.T, h *hub) {
 			s := generateService(r, 1+r.IntN(4), r.IntN(4))
 			s.Annotations[key] = value
 			class := s.Annotations["fairlead.dev/class"]
-			check(s, oneOf(r, service.Build(s, class, nil), service.BuildFronting(s, class, nil), service.BuildForPods(s, class, nil, nil)))
+			check(s, oneOf(r, servicespec.Build(s, class, nil), servicespec.BuildFronting(s, class, nil), service.BuildForPods(s, class, nil, nil).Request))
 		}
 	}
 }

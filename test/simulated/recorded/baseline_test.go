@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/skew"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/golden"
 	"fairlead.dev/fairlead/test/upgrade"
@@ -173,8 +174,8 @@ func loadBalancerFor(s *corev1.Service) client.Object {
 	for i := range s.Spec.Ports {
 		s.Spec.Ports[i].NodePort = int32(30000 + i)
 	}
-	desired := service.Build(s, golden.Class, nil)
-	l := desired.LoadBalancer(s.Name, nil, "")
+	desired := servicespec.Build(s, golden.Class, nil)
+	l := (service.Desired{Request: desired}).LoadBalancer(s.Name, nil, "")
 	skew.Declare(l, skew.OldProxy)
 	return l
 }

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -191,8 +192,8 @@ func (r *adapter) Desired(
 ) (syncer.Objects, syncer.ReportFunc, error) {
 	if l != nil && !serviceclaim.CreatedFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			conflict := Problem{Reason: feedback.ReasonNameConflict, Message: nameConflictMessage(l.Name), Fatal: true}
-			return r.report(ctx, s, nil, stateNAT, []Problem{conflict})
+			conflict := servicespec.Problem{Reason: feedback.ReasonNameConflict, Message: nameConflictMessage(l.Name), Fatal: true}
+			return r.report(ctx, s, nil, stateNAT, []servicespec.Problem{conflict})
 		}, nil
 	}
 	want, err := r.desiredState(ctx, s, l)
@@ -213,14 +214,14 @@ func (r *adapter) Desired(
 		case p != nil:
 			if res.DependencyFailed {
 				// The TargetGroup could not be written. Report that error instead of the missing targets.
-				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool {
+				want.Problems = slices.DeleteFunc(want.Problems, func(p servicespec.Problem) bool {
 					return p.Reason == feedback.ReasonNoBackend || p.Reason == feedback.ReasonBackendMissing
 				})
 			}
 			if p.Reason == feedback.ReasonNameConflict {
 				p.Message = fmt.Sprintf("%s (%s)", nameConflictMessage(hubname.For(Key(s))), p.Message)
 			}
-			want.Problems = append(want.Problems, Problem{
+			want.Problems = append(want.Problems, servicespec.Problem{
 				Reason:   p.Reason,
 				Message:  p.Message,
 				Fatal:    true,
@@ -351,7 +352,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	var want Desired
 	switch {
 	case r.filter.Fronts(s):
-		want = BuildFronting(s, asked, l)
+		want = Desired{Request: servicespec.BuildFronting(s, asked, l)}
 	case targetType == v1alpha1.TargetTypePod:
 		from, err := r.endpointSlices(ctx, s)
 		if err != nil {
@@ -370,9 +371,9 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 			return want, err
 		}
 		if targettype.LacksNodePorts(s) {
-			want = Build(withDiscardPorts(s), asked, l)
+			want = Desired{Request: servicespec.Build(withDiscardPorts(s), asked, l)}
 		} else {
-			want = Build(s, asked, l)
+			want = Desired{Request: servicespec.Build(s, asked, l)}
 		}
 		want.closeIfRefused(s, verified)
 		if podtargets.IsLocal(s) {
@@ -396,7 +397,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == feedback.ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s, obstacle)...)
 	}
-	want.warnIgnored(s)
+	want.WarnIgnored(s)
 	err = r.excludeUnadopted(ctx, s, l, &want)
 	return want, err
 }
@@ -415,7 +416,7 @@ func (r *adapter) finishPropagation(s *v1.Service, v Outcome) {
 // report updates the Service's status, and emits an event if the condition changed. It returns a
 // requeue delay while the Service is pending.
 func (r *adapter) report(
-	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, state forwardingState, problems []Problem,
+	ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, state forwardingState, problems []servicespec.Problem,
 ) (requeueAfter time.Duration, err error) {
 	key, at := Key(s), r.filter.PublishMode(s)
 	shown := serviceclaim.PublishedIngress(s, at)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxPublished and maxExcluded are the limits of spec.publishedAddresses and spec.excludedAddresses.
-	maxPublished, maxExcluded = 8, 4096
+	// maxExcluded is the limit of spec.excludedAddresses.
+	maxExcluded = 4096
 	// recheckInterval is how often a nonempty spec.excludedAddresses is recomputed.
 	recheckInterval = 5 * time.Second
 )

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -24,8 +25,8 @@ func classRequest(f serviceclaim.Filter, s *v1.Service) lbclass.Request {
 
 // requestsAddressOrPool reports whether s needs an address that another class may not have. l may be nil.
 func requestsAddressOrPool(f serviceclaim.Filter, s *v1.Service, l *clusterv1.LoadBalancer) bool {
-	want := Desired{Fronts: f.Fronts(s)}
-	want.setAddresses(s, f.PublishMode(s), l)
+	want := servicespec.Request{Fronts: f.Fronts(s)}
+	want.SetAddresses(s, f.PublishMode(s), l)
 
 	// An internal Service ignores the pools that it requests.
 	requestsPool := len(want.Spec.AddressPools) > 0 && classRequest(f, s).InternalBy() == ""
@@ -97,9 +98,9 @@ func (w *Desired) setClass(selection classSelection, l *clusterv1.LoadBalancer) 
 		return // The name was rejected as too long.
 	case choice.Outcome == lbclass.Blocked:
 		message := fmt.Sprintf("%s. Meanwhile, the Service keeps its address and class %q", choice.Problem.Message, choice.Class)
-		w.addWarning("metadata.annotations["+v1alpha1.AnnotationClass+"]", choice.Problem.Reason, message)
+		w.AddWarning("metadata.annotations["+v1alpha1.AnnotationClass+"]", choice.Problem.Reason, message)
 	case request.Named != "" && request.Expose != "":
-		w.addWarning("", feedback.ReasonSettingIgnored, "The annotation "+lbclass.AnnotationExpose+
+		w.AddWarning("", feedback.ReasonSettingIgnored, "The annotation "+lbclass.AnnotationExpose+
 			" is ignored because the Service names the class "+request.Named+"; remove one of the two requests")
 	}
 
@@ -111,7 +112,7 @@ func (w *Desired) setClass(selection classSelection, l *clusterv1.LoadBalancer) 
 // refusePublicAddress closes all ports of a Service that requests an internal address with annotation.
 func (w *Desired) refusePublicAddress(annotation string) {
 	w.Spec.Ports = nil
-	w.Problems = slices.Insert(w.Problems, 0, Problem{
+	w.Problems = slices.Insert(w.Problems, 0, servicespec.Problem{
 		Reason: feedback.ReasonNoInternalClass,
 		Fatal:  true,
 		Message: "The Service is not served because the annotation " + annotation + " requests an internal load balancer, " +
@@ -124,12 +125,12 @@ func (w *Desired) refusePublicAddress(annotation string) {
 func (w *Desired) dropPublicSettings(annotation, internalClass string) {
 	namesOtherClass := w.Spec.ClassName != "" && w.Spec.ClassName != internalClass
 	if namesOtherClass || len(w.Spec.AddressPools) > 0 {
-		w.addWarning("", feedback.ReasonSettingIgnored, "The requested class or address pool is ignored because the annotation "+annotation+
+		w.AddWarning("", feedback.ReasonSettingIgnored, "The requested class or address pool is ignored because the annotation "+annotation+
 			" selects the internal class "+internalClass+"; remove one of the two requests")
 	}
 	w.Spec.AddressPools = nil
 }
 
-func lacksInternalClass(problems []Problem) bool {
-	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == feedback.ReasonNoInternalClass })
+func lacksInternalClass(problems []servicespec.Problem) bool {
+	return slices.ContainsFunc(problems, func(p servicespec.Problem) bool { return p.Reason == feedback.ReasonNoInternalClass })
 }

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -44,7 +45,7 @@ func annotatedService(annotations map[string]string) *v1.Service {
 	}
 }
 
-func desiredLoadBalancer(t *testing.T, r *adapter, s *v1.Service, current *clusterv1.LoadBalancer) (*clusterv1.LoadBalancer, []Problem) {
+func desiredLoadBalancer(t *testing.T, r *adapter, s *v1.Service, current *clusterv1.LoadBalancer) (*clusterv1.LoadBalancer, []servicespec.Problem) {
 	t.Helper()
 	want, err := r.desiredState(t.Context(), s, current)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -120,12 +121,12 @@ func agentResult(s *v1.Service, withCloud bool) controllerResult {
 	if d.action != serviceclaim.Serve {
 		return d
 	}
-	w := service.Build(s, "", nil)
+	w := servicespec.Build(s, "", nil)
 	if chosen, _ := targettype.Of(s, "", nil); chosen == "Pod" {
-		w = service.BuildForPods(s, "", nil, nil)
+		w = service.BuildForPods(s, "", nil, nil).Request
 	}
 	if filter.Fronts(s) {
-		w = service.BuildFronting(s, "", nil)
+		w = servicespec.BuildFronting(s, "", nil)
 	}
 	for _, p := range w.Spec.Ports {
 		d.ports += fmt.Sprintf("%s/%d:%d ", p.Protocol, p.Port, p.TargetPort)

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -36,17 +37,17 @@ func newOutcome(status metav1.ConditionStatus, reason, message string) Outcome {
 
 // Evaluate returns the Outcome to report in the Service's Programmed condition. It returns the zero
 // value for transient states, such as a pending address allocation.
-func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outcome {
+func Evaluate(s *v1.Service, problems []servicespec.Problem, l *clusterv1.LoadBalancer) Outcome {
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 	for _, p := range problems {
 		if p.Fatal {
-			v := newOutcome(no, p.Reason, p.text())
+			v := newOutcome(no, p.Reason, p.Text())
 			v.Quiet = p.Quiet
 			return v
 		}
 	}
 	if allPortsRejected(s, problems) {
-		return newOutcome(no, problems[0].Reason, problems[0].text())
+		return newOutcome(no, problems[0].Reason, problems[0].Text())
 	}
 	if l == nil || l.DeletionTimestamp != nil {
 		return Outcome{}
@@ -68,22 +69,22 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	case c.Status != yes && clusterv1.IsTransient(c.Reason):
 		return Outcome{}
 	case c.Status != yes && c.Reason == clusterv1.ReasonNotServed && len(failed) > 0:
-		return newOutcome(no, failed[0].Reason, failed[0].text())
+		return newOutcome(no, failed[0].Reason, failed[0].Text())
 	case c.Status != yes:
 		return newOutcome(no, c.Reason, serviceMessage(c))
 	case len(failed) > 0:
-		return newOutcome(no, failed[0].Reason, failed[0].text())
+		return newOutcome(no, failed[0].Reason, failed[0].Text())
 	}
 	if d := conditions.Current(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == yes {
 		if clusterv1.IsTrafficFailure(d.Reason) {
 			return newOutcome(no, d.Reason, serviceMessage(d))
 		}
-		problems = append([]Problem{{Reason: d.Reason, Message: serviceMessage(d)}}, problems...)
+		problems = append([]servicespec.Problem{{Reason: d.Reason, Message: serviceMessage(d)}}, problems...)
 	}
 	if len(problems) > 0 {
-		message := problems[0].text()
+		message := problems[0].Text()
 		for _, p := range problems[1:] {
-			message = strings.TrimSuffix(message, ".") + ". " + p.text()
+			message = strings.TrimSuffix(message, ".") + ". " + p.Text()
 		}
 		v := newOutcome(yes, problems[0].Reason, message)
 		if len(message) > conditions.MaxMessage {
@@ -99,8 +100,8 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 }
 
 // summarize returns the first warning and counts the others.
-func summarize(warnings []Problem) string {
-	first := cmp.Or(warnings[0].Summary, warnings[0].text())
+func summarize(warnings []servicespec.Problem) string {
+	first := cmp.Or(warnings[0].Summary, warnings[0].Text())
 	if len(warnings) == 1 {
 		return first
 	}
@@ -136,20 +137,7 @@ func serviceMessage(c *metav1.Condition) string {
 	return c.Message
 }
 
-// text formats a problem for a Service's Programmed condition, naming the port or field that it affects.
-func (p Problem) text() string {
-	switch {
-	case p.Port != 0 && strings.Contains(p.Message, fmt.Sprintf("%s/%d ", p.Protocol, p.Port)):
-		return p.Message // the message already names the port
-	case p.Port != 0:
-		return fmt.Sprintf("Port %d/%s: %s", p.Port, p.Protocol, p.Message)
-	case p.Field != "":
-		return p.Field + ": " + p.Message
-	}
-	return p.Message
-}
-
-func allPortsRejected(s *v1.Service, problems []Problem) bool {
+func allPortsRejected(s *v1.Service, problems []servicespec.Problem) bool {
 	n := 0
 	for _, p := range problems {
 		if p.Port != 0 {
@@ -159,8 +147,8 @@ func allPortsRejected(s *v1.Service, problems []Problem) bool {
 	return n > 0 && n == len(s.Spec.Ports)
 }
 
-func portProblems(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) []Problem {
-	var out []Problem
+func portProblems(s *v1.Service, problems []servicespec.Problem, l *clusterv1.LoadBalancer) []servicespec.Problem {
+	var out []servicespec.Problem
 	for _, p := range s.Spec.Ports {
 		if x := portProblem(p, problems, l); x != nil {
 			out = append(out, *x)
@@ -171,7 +159,7 @@ func portProblems(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) 
 
 // portProblem returns why a Service port is not served, or nil. It checks the agent's own problems first, and then
 // the port's error in the status of l, which may be nil.
-func portProblem(p v1.ServicePort, problems []Problem, l *clusterv1.LoadBalancer) *Problem {
+func portProblem(p v1.ServicePort, problems []servicespec.Problem, l *clusterv1.LoadBalancer) *servicespec.Problem {
 	protocol := p.Protocol
 	if protocol == "" {
 		protocol = v1.ProtocolTCP
@@ -187,7 +175,7 @@ func portProblem(p v1.ServicePort, problems []Problem, l *clusterv1.LoadBalancer
 	}
 	for _, x := range l.Status.Ports {
 		if x.Port == p.Port && x.Protocol == clusterv1.Protocol(protocol) && x.Error != "" {
-			return &Problem{Port: p.Port, Protocol: protocol, Reason: x.Error, Message: x.Message}
+			return &servicespec.Problem{Port: p.Port, Protocol: protocol, Reason: x.Error, Message: x.Message}
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -40,14 +41,14 @@ func stale(l *clusterv1.LoadBalancer) { l.Generation = 2 }
 var programmed = withCondition(clusterv1.ConditionProgrammed, yes, clusterv1.ReasonProgrammed, "")
 
 func TestEvaluate(t *testing.T) {
-	port := []service.Problem{{Port: 80, Protocol: v1.ProtocolTCP, Reason: "NoNodePort", Message: "set one"}}
-	field := []service.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it"}}
-	all := []service.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it", Fatal: true}}
+	port := []servicespec.Problem{{Port: 80, Protocol: v1.ProtocolTCP, Reason: "NoNodePort", Message: "set one"}}
+	field := []servicespec.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it"}}
+	all := []servicespec.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it", Fatal: true}}
 	two := web(func(s *v1.Service) { s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Port: 8080, NodePort: 31081}) })
 	for _, c := range []struct {
 		name     string
 		s        *v1.Service
-		problems []service.Problem
+		problems []servicespec.Problem
 		l        *clusterv1.LoadBalancer
 		want     service.Outcome
 	}{

@@ -6,7 +6,7 @@
 // NewSource connects them to the sync loop. They follow k8s.io/cloud-provider where it defines the
 // behavior. chooseForwarding decides between NAT and direct forwarding.
 //
-// An invalid Service field results in a Problem. If ignoring the field would be unsafe, as with
+// An invalid Service field results in a servicespec.Problem. If ignoring the field would be unsafe, as with
 // source ranges and the PROXY protocol, all ports are disabled. A port without a nodePort is
 // disabled on its own. Other invalid fields are ignored.
 package service

@@ -5,6 +5,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -29,7 +30,7 @@ func (w *Desired) reportRefused(s *v1.Service, verified podtargets.VerifiedEndpo
 	case len(w.Pods) == 0:
 		w.closeIfRefused(s, verified)
 	default:
-		w.Problems = append(w.Problems, Problem{
+		w.Problems = append(w.Problems, servicespec.Problem{
 			Reason:  feedback.ReasonEndpointNotAllowed,
 			Message: "Some endpoints of the Service get no traffic because " + verified.Explain(s),
 		})
@@ -42,7 +43,7 @@ func (w *Desired) closeIfRefused(s *v1.Service, verified podtargets.VerifiedEndp
 		return
 	}
 	w.Spec.Ports = nil
-	w.Problems = append(w.Problems, Problem{
+	w.Problems = append(w.Problems, servicespec.Problem{
 		Reason:  feedback.ReasonEndpointNotAllowed,
 		Message: "The Service is not served because " + verified.Explain(s),
 		Fatal:   true,

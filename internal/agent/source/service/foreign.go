@@ -6,13 +6,11 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
-
-// metalLBPoolAnnotation is where MetalLB records the pool of a Service's addresses.
-const metalLBPoolAnnotation = "metallb.io/ip-allocated-from-pool"
 
 // takeOver requests exactly the addresses that another load balancer, such as MetalLB, has published in the status of
 // s, so that Fairlead can serve them without a change for clients.
@@ -20,10 +18,10 @@ func (w *Desired) takeOver(s *v1.Service) {
 	w.Annotations[v1alpha1.AnnotationTakenOver] = "true"
 
 	addresses := serviceclaim.PublishedIPs(s, serviceclaim.InStatus)
-	w.Spec.Addresses = addresses[:min(len(addresses), maxPublished)]
+	w.Spec.Addresses = addresses[:min(len(addresses), servicespec.MaxPublished)]
 	w.Spec.PublishedAddresses = w.Spec.Addresses
 	if len(w.Spec.AddressPools) == 0 {
-		w.Spec.AddressPools = commalist.Split(s.Annotations[metalLBPoolAnnotation])
+		w.Spec.AddressPools = commalist.Split(s.Annotations[servicespec.MetalLBPoolAnnotation])
 	}
 }
 

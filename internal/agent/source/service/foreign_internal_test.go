@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -11,7 +12,7 @@ func TestTakeOverMarksLoadBalancer(t *testing.T) {
 	s := &v1.Service{}
 	s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}}
 
-	want := Build(s, "", nil)
+	want := Desired{Request: servicespec.Build(s, "", nil)}
 	want.takeOver(s)
 
 	if want.Annotations[v1alpha1.AnnotationTakenOver] != "true" {

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
@@ -251,7 +252,7 @@ func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBa
 	switch {
 	case class.Spec.Proxy == nil, class.Spec.Proxy.SourceIP != "" && !forcesDirect(class):
 		return "the load balancer class does not allow it; ask the hub administrator for a class that does"
-	case selectsNAT(s):
+	case servicespec.SelectsNAT(s):
 		return "the Service selects NAT; to change that, remove the annotation " + v1alpha1.AnnotationForwarding
 	case s.Spec.Type != v1.ServiceTypeLoadBalancer:
 		return "it needs a Service of type LoadBalancer; change spec.type"
@@ -267,11 +268,6 @@ func directObstacle(f serviceclaim.Filter, s *v1.Service, class *v1alpha1.LoadBa
 		return "it needs Nodes as targets; remove the annotation " + v1alpha1.AnnotationTargetType
 	}
 	return ""
-}
-
-// selectsNAT reports whether the owner of s has turned direct forwarding off.
-func selectsNAT(s *v1.Service) bool {
-	return strings.EqualFold(strings.TrimSpace(s.Annotations[v1alpha1.AnnotationForwarding]), string(clusterv1.ForwardingNAT))
 }
 
 // kubeProxyOptOut returns the label that makes kube-proxy ignore s, or "".

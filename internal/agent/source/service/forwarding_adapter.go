@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -65,7 +66,7 @@ func hasClusterPolicy(l *clusterv1.LoadBalancer) bool {
 func (r *adapter) forwardingWithoutClass(s *v1.Service, l *clusterv1.LoadBalancer, in forwardingInput) (forwarding, error) {
 	wantsDirect := podtargets.IsLocal(s) && !r.filter.Fronts(s)
 	switch {
-	case (selectsNAT(s) || kubeProxyOptOut(s) != "") && (in.recorded.state != stateNAT || in.published == publishedForDirect):
+	case (servicespec.SelectsNAT(s) || kubeProxyOptOut(s) != "") && (in.recorded.state != stateNAT || in.published == publishedForDirect):
 		return forwarding{state: stateNAT, request: requestImpossible}, nil
 	case l != nil:
 		return in.recorded, nil

@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -25,23 +26,6 @@ const (
 	// uidSize is the number of hash bytes in a target's UID.
 	uidSize = 16
 )
-
-// BuildFronting returns a LoadBalancer that forwards to another load balancer, such as a cloud's,
-// that already serves s. It ignores the Service's node ports, health checks and requested
-// addresses, which configure the other load balancer. Only Fairlead's annotation can request an
-// address.
-func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
-	w := newDesired(s, class, hubname.For(Key(s)))
-	w.Fronts = true
-	for _, p := range s.Spec.Ports {
-		protocol := clusterv1.Protocol(cmp.Or(p.Protocol, v1.ProtocolTCP))
-		w.Spec.Ports = append(w.Spec.Ports, clusterv1.Port{Name: p.Name, Protocol: protocol, Port: p.Port, TargetPort: p.Port})
-	}
-	w.setAddresses(s, serviceclaim.InAnnotation, existing)
-	w.setOptions(s)
-	w.validateExpose(s, v1alpha1.AnnotationExposeLoadBalancer)
-	return *w
-}
 
 // BackendLabels returns the labels of the TargetGroup that lists the addresses in
 // s.Status.LoadBalancer.
@@ -118,14 +102,14 @@ func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time
 
 // BackendProblem returns the problem to report if the load balancer that Fairlead forwards to has
 // no address, or nil. targets and until come from RetainBackend.
-func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Problem {
+func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *servicespec.Problem {
 	switch {
 	case len(backend) > 0:
 		return nil
 	case len(targets) > 0:
-		return &Problem{Field: "status.loadBalancer", Reason: feedback.ReasonBackendMissing, External: true,
+		return &servicespec.Problem{Field: "status.loadBalancer", Reason: feedback.ReasonBackendMissing, External: true,
 			Message: fmt.Sprintf("the address that this cluster's load balancer controller gave the Service is gone, for example after a restore from backup; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
-	return &Problem{Field: "status.loadBalancer", Reason: feedback.ReasonNoBackend, Fatal: true, External: true, Quiet: true,
+	return &servicespec.Problem{Field: "status.loadBalancer", Reason: feedback.ReasonNoBackend, Fatal: true, External: true, Quiet: true,
 		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}
 }

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/retention"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -53,7 +54,7 @@ func TestBuildFronting(t *testing.T) {
 			fronting(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
 		{"invalid annotation", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},
 	} {
-		w := service.BuildFronting(c.s, "", nil)
+		w := servicespec.BuildFronting(c.s, "", nil)
 		var problems []string
 		for _, p := range w.Problems {
 			problems = append(problems, p.Field)

@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	netutils "k8s.io/utils/net"
 )
@@ -36,8 +37,8 @@ func FuzzAnnotations(f *testing.F) {
 			}
 			s.Spec.LoadBalancerIP = ip
 		})
-		w := service.Build(s, class, nil)
-		if !reflect.DeepEqual(w, service.Build(s, class, nil)) {
+		w := servicespec.Build(s, class, nil)
+		if !reflect.DeepEqual(w, servicespec.Build(s, class, nil)) {
 			t.Fatal("Build is not deterministic")
 		}
 		for _, a := range w.Spec.Addresses {

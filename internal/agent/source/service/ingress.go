@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	v1 "k8s.io/api/core/v1"
 	utilnet "k8s.io/utils/net"
 )
@@ -26,7 +27,7 @@ func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 // keep their order because clients may use the first. New ones follow in the order of
 // spec.ipFamilies. If the publish mode is InStatus, each entry also lists the ports and their
 // errors.
-func Ingress(s *v1.Service, at serviceclaim.PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
+func Ingress(s *v1.Service, at serviceclaim.PublishMode, problems []servicespec.Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
 	if l != nil && lacksInternalClass(problems) {
 		return nil // The addresses of l may be public.
 	}

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -234,7 +235,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 		c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
 		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
 		if c != nil && c.Status == metav1.ConditionFalse {
-			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
+			want.Problems = append(want.Problems, servicespec.Problem{Reason: c.Reason,
 				Message: "Some of the Service's Pods were rejected; " + podtargets.RejectionRemedy(&g) + ": " + c.Message})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -19,13 +20,13 @@ import (
 )
 
 // targetTypeOf is like podtargets.TargetType, and names the annotation in the problems.
-func targetTypeOf(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []Problem) {
+func targetTypeOf(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []servicespec.Problem) {
 	const field = "metadata.annotations[" + v1alpha1.AnnotationTargetType + "]"
 	targetType, invalid := targettype.Of(s, tenant, existing)
 
-	var problems []Problem
+	var problems []servicespec.Problem
 	for _, p := range invalid {
-		problems = append(problems, Problem{Field: field, Reason: p.Reason, Message: p.Message})
+		problems = append(problems, servicespec.Problem{Field: field, Reason: p.Reason, Message: p.Message})
 	}
 	return targetType, problems
 }
@@ -41,13 +42,13 @@ func Programmed(l *clusterv1.LoadBalancer) bool {
 func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Desired {
 	before := deref(existing).Spec
 	pods := podtargets.Resolve(s, followRenamedPorts(s, before.Ports, from))
-	w := newDesired(s, class, "")
+	w := Desired{Request: *servicespec.New(s, class, "")}
 	w.Pods = pods.Targets
 	set := targettype.PodSet(&before)
 	for i, p := range s.Spec.Ports {
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
 		if pods.Ports[i] == 0 && len(pods.Targets) > 0 {
-			w.Problems = append(w.Problems, Problem{Port: p.Port, Protocol: protocol, Reason: feedback.ReasonTargetPortMismatch,
+			w.Problems = append(w.Problems, servicespec.Problem{Port: p.Port, Protocol: protocol, Reason: feedback.ReasonTargetPortMismatch,
 				Message: fmt.Sprintf("not all Pods expose target port %s; add it to every Pod, or move this Service port to a separate Service", p.TargetPort.String())})
 			continue
 		}
@@ -70,12 +71,12 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 		set = hubname.For(types.NamespacedName{Namespace: fmt.Sprint(Key(s), pods.Ports), Name: prefix})
 	}
 	w.Spec.Selector.MatchLabels = map[string]string{v1alpha1.LabelPods: set}
-	w.complete(s, existing)
+	w.Complete(s, existing)
 	if pods.Mismatched {
-		w.Problems = append(w.Problems, Problem{Field: "spec.ports", Reason: feedback.ReasonTargetPortMismatch,
+		w.Problems = append(w.Problems, servicespec.Problem{Field: "spec.ports", Reason: feedback.ReasonTargetPortMismatch,
 			Message: fmt.Sprintf("Pods use different target ports, and only Pods with ports %v get new connections; finish the rollout, or use NodePort targets", pods.Ports)})
 	}
-	return *w
+	return w
 }
 
 // KeepTargets copies the selector, health check and target ports of the existing LoadBalancer l into w,

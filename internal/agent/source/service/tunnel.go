@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -32,7 +33,7 @@ func (w *Desired) setTunneledPorts(s *v1.Service, from []discoveryv1.EndpointSli
 		switch {
 		case tunneled && protocol == v1.ProtocolSCTP:
 			w.Spec.Ports = slices.DeleteFunc(w.Spec.Ports, same)
-			w.Problems = append(w.Problems, Problem{Port: p.Port, Protocol: protocol, Reason: clusterv1.ReasonNotSupported,
+			w.Problems = append(w.Problems, servicespec.Problem{Port: p.Port, Protocol: protocol, Reason: clusterv1.ReasonNotSupported,
 				Message: "the cluster's tunnel carries only TCP and UDP; remove the port, or join the cluster without a tunnel"})
 		case slices.ContainsFunc(w.Spec.Ports, same):
 			w.tunneledPorts = append(w.tunneledPorts, syncer.TargetPort{Protocol: protocol, Number: numbers[i]})
@@ -46,7 +47,7 @@ func (w *Desired) reportTunnelProblem(problem *diagnostic.Problem, have map[int]
 	if problem == nil {
 		return
 	}
-	w.Problems = append(w.Problems, Problem{
+	w.Problems = append(w.Problems, servicespec.Problem{
 		Reason:   problem.Reason,
 		Message:  "Endpoints of the Service get no traffic because " + problem.Message,
 		Fatal:    !slices.ContainsFunc(slices.Collect(maps.Values(have)), (*v1alpha1.TargetGroup).HasServingTarget),
@@ -65,7 +66,7 @@ func (w *Desired) targetSet(s *v1.Service) syncer.TargetSet {
 		Ports:     w.tunneledPorts,
 	}
 	if w.Spec.DrainTimeout != nil {
-		set.DrainTimeout = cmp.Or(w.Spec.DrainTimeout.Duration, maxTimeout)
+		set.DrainTimeout = cmp.Or(w.Spec.DrainTimeout.Duration, servicespec.MaxTimeout)
 	}
 	return set
 }

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -23,7 +24,7 @@ func TestTunnelRefusesOnlySCTPPorts(t *testing.T) {
 	if len(w.Spec.Ports) != 1 || len(w.tunneledPorts) != 1 || w.tunneledPorts[0].Protocol != v1.ProtocolUDP {
 		t.Errorf("got ports %v, and %v in the tunnel", w.Spec.Ports, w.tunneledPorts)
 	}
-	if !slices.ContainsFunc(w.Problems, func(p Problem) bool { return strings.Contains(p.Message, "only TCP and UDP") }) {
+	if !slices.ContainsFunc(w.Problems, func(p servicespec.Problem) bool { return strings.Contains(p.Message, "only TCP and UDP") }) {
 		t.Errorf("got problems %v", w.Problems)
 	}
 }

@@ -21,7 +21,7 @@ func TestDocumentedAnnotationsCauseNoWarning(t *testing.T) {
 		s.Annotations[row[1]] = "x"
 	}
 	s.Annotations["fairlead.dev/forwarding"] = "NAT" // Other values cause a warning.
-	if w.warnIgnored(s); len(s.Annotations) < 10 || len(w.Problems) > 0 {
+	if w.WarnIgnored(s); len(s.Annotations) < 10 || len(w.Problems) > 0 {
 		t.Errorf("got %d annotations and warnings %+v, want at least 10 and no warning", len(s.Annotations), w.Problems)
 	}
 }
@@ -45,7 +45,7 @@ func TestSecondAddressOfOneFamilyCausesWarning(t *testing.T) {
 	} {
 		w := &Desired{}
 		w.Spec.Addresses = commalist.Split(requested)
-		w.warnIgnored(&v1.Service{})
+		w.WarnIgnored(&v1.Service{})
 		if len(w.Problems) != want {
 			t.Errorf("%s: got the warnings %+v, want %d", requested, w.Problems, want)
 		}

@@ -1,4 +1,4 @@
-package service_test
+package servicespec_test
 
 import (
 	"fmt"
@@ -8,11 +8,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestProxyProtocolPerPort(t *testing.T) {
@@ -29,7 +30,7 @@ func TestProxyProtocolPerPort(t *testing.T) {
 		l, address := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
 		address.Spec.Holders[0].Ports = []string{"TCP/22", "TCP/443", "UDP/443"}
 		class := proxytest.Class()
-		w := service.Build(s, class.Name, nil)
+		w := servicespec.Build(s, class.Name, nil)
 		l.Spec = w.Spec
 		snapshot := translate.Build(translate.Objects{
 			LoadBalancers: []*clusterv1.LoadBalancer{l}, Classes: []*v1alpha1.LoadBalancerClass{class}, Addresses: []*v1alpha1.Address{address},
@@ -53,18 +54,36 @@ func TestProxyProtocolPerPort(t *testing.T) {
 func TestProxyProtocolWithoutTCPPortIsReported(t *testing.T) {
 	s := web(annotated("fairlead.dev/proxy-protocol", "V2"))
 	s.Spec.Ports[0].Protocol = v1.ProtocolUDP
-	if w := service.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != feedback.ReasonSettingIgnored {
+	if w := servicespec.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != feedback.ReasonSettingIgnored {
 		t.Errorf("got %+v, want a served Service with a warning", w)
 	}
 }
 
 func TestIdleTimeoutAnnotation(t *testing.T) {
-	w := service.Build(web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
+	w := servicespec.Build(web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
 	if d := w.Spec.IdleTimeout; d == nil || d.Duration != 10*time.Minute {
 		t.Errorf("idle timeout = %v, want 10m", d)
 	}
-	w = service.Build(web(annotated("fairlead.dev/idle-timeout", "10")), "", nil)
+	w = servicespec.Build(web(annotated("fairlead.dev/idle-timeout", "10")), "", nil)
 	if w.Spec.IdleTimeout != nil || len(w.Problems) != 1 || len(w.Spec.Ports) == 0 {
 		t.Errorf("got %+v, want a served Service with one problem", w)
 	}
+}
+
+func web(change ...func(*v1.Service)) *v1.Service {
+	s := &v1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u-1", Annotations: map[string]string{}},
+		Spec: v1.ServiceSpec{
+			Type:  v1.ServiceTypeLoadBalancer,
+			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: 80, NodePort: 31080}},
+		},
+	}
+	for _, c := range change {
+		c(s)
+	}
+	return s
+}
+
+func annotated(key, value string) func(*v1.Service) {
+	return func(s *v1.Service) { s.Annotations[key] = value }
 }

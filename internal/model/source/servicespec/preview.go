@@ -1,10 +1,10 @@
-package service
+package servicespec
 
 import v1 "k8s.io/api/core/v1"
 
 // Preview returns what the agent would request for s, with the warnings about ignored settings. It needs no
 // cluster. The target ports of the result are not meaningful. The command migrate check uses it.
-func Preview(s *v1.Service) Desired {
+func Preview(s *v1.Service) Request {
 	// A manifest has no node ports yet, and Pod targets need none.
 	const placeholderNodePort = 30000
 	s = s.DeepCopy()
@@ -13,6 +13,6 @@ func Preview(s *v1.Service) Desired {
 	}
 
 	want := Build(s, "", nil)
-	want.warnIgnored(s)
+	want.WarnIgnored(s)
 	return want
 }
