@@ -21,6 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
@@ -78,7 +79,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	}
 	addMapping(m, ingressv1.GroupVersion.WithKind(ingressv1.Kind), "ingressclassparameters", meta.RESTScopeRoot)
 	addMapping(m, gatewayapi.CRDKind(), "customresourcedefinitions", meta.RESTScopeRoot)
-	for _, k := range gateway.Kinds() {
+	for _, k := range gatewaygraph.Kinds() {
 		addMapping(m, k.GroupVersionKind(), k.Resource, k.Scope)
 	}
 	for _, k := range foreignpolicy.Kinds() {

@@ -11,22 +11,20 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 )
-
-// NoTargets returns a selector that matches no TargetGroup.
-func NoTargets() map[string]string { return map[string]string{v1alpha1.LabelPods: "none"} }
 
 // UsesNodePort reports whether route, which may be nil, sends requests to a node port.
 func UsesNodePort(route *v1alpha1.Route, port int32) bool {
 	return route != nil && slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool {
-		return b.NodePort && b.Port == port && !maps.Equal(b.Selector, NoTargets())
+		return b.NodePort && b.Port == port && !maps.Equal(b.Selector, routespec.NoTargets())
 	})
 }
 
 // AwaitsNodePort reports whether route, which may be nil, withholds the targets of a node port.
 func AwaitsNodePort(route *v1alpha1.Route, port int32) bool {
 	return route != nil && slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool {
-		return b.NodePort && b.Port == port && maps.Equal(b.Selector, NoTargets())
+		return b.NodePort && b.Port == port && maps.Equal(b.Selector, routespec.NoTargets())
 	})
 }
 
@@ -54,7 +52,7 @@ func (g NodePortGate) Apply(backend *v1alpha1.RouteBackend, port *syncer.NodePor
 		return 0
 	}
 	if wait > 0 || port.Pods == syncer.PodsMissing {
-		backend.Selector = NoTargets()
+		backend.Selector = routespec.NoTargets()
 	}
 	return wait
 }

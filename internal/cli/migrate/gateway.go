@@ -6,10 +6,12 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 // GatewayResult is the result for an object of Gateway API, or for a policy of another implementation.
@@ -23,8 +25,14 @@ type GatewayResult struct {
 // addGateways adds the results for Gateways, routes and policies to r, using the agent's own translation. It clears
 // r.OK if one is blocked, so the caller must set r.OK first.
 func (r *Report) addGateways(o *Objects) {
-	findings := gateway.Preview(gateway.PreviewInput{
-		Objects:  o.Others,
+	var converted []unstructured.Unstructured
+	for _, object := range o.Others {
+		copied := object.DeepCopy()
+		gatewayapi.Convert(copied.Object)
+		converted = append(converted, *copied)
+	}
+	findings := gatewaygraph.Preview(gatewaygraph.PreviewInput{
+		Objects:  converted,
 		Services: o.Services,
 		Secrets:  o.Secrets,
 		Complete: o.FromCluster,
@@ -77,7 +85,7 @@ func mayBecomePublic(g tree) bool {
 
 // gatewayResult converts the findings for one Gateway API object, whose title is its kind and name, into a report
 // entry. The entry is no better than the objects on which it depends.
-func gatewayResult(findings map[string]*gateway.Findings, title string) GatewayResult {
+func gatewayResult(findings map[string]*gatewaygraph.Findings, title string) GatewayResult {
 	found := findings[title]
 	kind, name, _ := strings.Cut(title, " ")
 	r := GatewayResult{Kind: kind, Result: Result{Name: name, State: Ready}}

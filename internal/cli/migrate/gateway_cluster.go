@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -21,7 +21,7 @@ import (
 // readGateways adds the Gateways of a cluster to o.Others. Only if there are any does it read what else their check
 // needs: Namespaces, the other Gateway API kinds, and the policies of other implementations.
 func (o *Objects) readGateways(ctx context.Context, c client.Reader) error {
-	own := gateway.Kinds()
+	own := gatewaygraph.Kinds()
 	before := len(o.Others)
 	if err := o.readOthers(ctx, c, own[0].GroupVersionKind()); err != nil || len(o.Others) == before {
 		return err

@@ -82,8 +82,8 @@ func findKind(match func(kind) bool) kind {
 
 // WithConversion returns a copy of cfg whose clients can get, list, watch and update version v1 of a kind,
 // even if the API server has only an older one. Every request tries v1 first, so informers follow an
-// upgrade of the CRDs when they reconnect. Every object in a response fits its Go type; see UnreadableField
-// and UnknownFields.
+// upgrade of the CRDs when they reconnect. Every object in a response fits its Go type; see skew.UnreadableField
+// and skew.UnknownFields.
 func WithConversion(cfg *rest.Config) *rest.Config {
 	schemas := newSchemaReader(rest.CopyConfig(cfg))
 	cfg = rest.CopyConfig(cfg)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/client-go/rest"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
@@ -82,7 +83,7 @@ func TestReplacedGatewayFieldsAreNotLost(t *testing.T) {
 	if spec.TLS == nil || spec.TLS.Backend.ClientCertificateRef.Name != "client" {
 		t.Errorf("got spec.tls %+v, want the client certificate", spec.TLS)
 	}
-	if got := gatewayapi.UnknownFields(&list.Items[0]); !slices.Equal(got, []string{"spec.listeners[1].tls.frontendValidation"}) {
+	if got := skew.UnknownFields(&list.Items[0]); !slices.Equal(got, []string{"spec.listeners[1].tls.frontendValidation"}) {
 		t.Errorf("got the unknown fields %q, want only tls.frontendValidation", got)
 	}
 }

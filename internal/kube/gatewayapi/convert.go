@@ -104,7 +104,7 @@ func (b *convertedBody) convertObject(encoded json.RawMessage) (json.RawMessage,
 
 func inGroup(apiVersion string) bool { return strings.HasPrefix(apiVersion, gwv1.GroupName+"/") }
 
-// Convert makes a manifest of Gateway API fit its Go type. See UnreadableField and UnknownFields for what
+// Convert makes a manifest of Gateway API fit its Go type. See skew.UnreadableField and skew.UnknownFields for what
 // that can remove. Every unknown field counts, because no schema is available.
 func Convert(o map[string]any) {
 	_ = convert(o, func() (*fieldSchema, error) { return nil, nil }) // Only reading the schema can fail.

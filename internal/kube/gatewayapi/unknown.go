@@ -13,30 +13,19 @@ import (
 	"fairlead.dev/fairlead/internal/model/skew"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// unknownAnnotation holds paths, separated by spaces. It is invalid for the same reason as unreadableAnnotation.
-const unknownAnnotation = "unknown fields"
-
-// UnknownFields returns the paths of the fields of o's spec that the Go type lacks, such as
-// "spec.listeners[1].tls.frontendValidation". It omits those that have their schema's default. The caller must refuse
-// the part of the object that has such a field.
-func UnknownFields(o metav1.Object) []string {
-	return strings.Fields(o.GetAnnotations()[unknownAnnotation])
-}
-
 // IsClientAnnotation reports whether this package adds the annotation with that key. A cache must keep it.
 func IsClientAnnotation(key string) bool {
-	return key == unreadableAnnotation || key == unknownAnnotation
+	return key == skew.UnreadableAnnotation || key == skew.UnknownFieldsAnnotation
 }
 
 // schemaFunc returns the schema of a kind's CRD, or nil if it is not available.
 type schemaFunc func() (*fieldSchema, error)
 
-// markUnknown removes the unknown fields of o's spec, and lists them in unknownAnnotation. The API server
+// markUnknown removes the unknown fields of o's spec, and lists them in skew.UnknownFieldsAnnotation. The API server
 // adds a new field's default to every existing object, so an upgrade of the CRDs must not refuse those.
 func (k kind) markUnknown(o object, readSchema schemaFunc) error {
 	var paths []string
@@ -51,7 +40,7 @@ func (k kind) markUnknown(o object, readSchema schemaFunc) error {
 	}
 
 	if len(paths) > 0 {
-		annotate(o, unknownAnnotation, strings.Join(paths, " "))
+		annotate(o, skew.UnknownFieldsAnnotation, strings.Join(paths, " "))
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/client-go/rest"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 	"sigs.k8s.io/yaml"
@@ -59,7 +60,7 @@ func TestUnknownFieldIsReportedUnlessItHasItsDefault(t *testing.T) {
 	} {
 		route, err := getRoute(t, rule, http.StatusOK)
 		must(t, err)
-		if got := gatewayapi.UnknownFields(route); !slices.Equal(got, want) {
+		if got := skew.UnknownFields(route); !slices.Equal(got, want) {
 			t.Errorf("%s: got the unknown fields %q, want %q", rule, got, want)
 		}
 	}
@@ -72,7 +73,7 @@ func TestUnavailableSchemaDecidesNothing(t *testing.T) {
 
 	route, err := getRoute(t, `{priority: 10}`, http.StatusForbidden)
 	must(t, err)
-	if len(gatewayapi.UnknownFields(route)) != 1 {
+	if len(skew.UnknownFields(route)) != 1 {
 		t.Error("got no unknown field for a user who may not read the CRD")
 	}
 }
@@ -87,8 +88,8 @@ func TestRenamedSessionFieldsAreConverted(t *testing.T) {
 		must(t, err)
 		got, err := json.Marshal(route.Spec.Rules[0].SessionPersistence)
 		must(t, err)
-		if string(got) != want || len(gatewayapi.UnknownFields(route)) > 0 {
-			t.Errorf("%s: got %s and the unknown fields %q, want %s", rule, got, gatewayapi.UnknownFields(route), want)
+		if string(got) != want || len(skew.UnknownFields(route)) > 0 {
+			t.Errorf("%s: got %s and the unknown fields %q, want %s", rule, got, skew.UnknownFields(route), want)
 		}
 	}
 }

@@ -11,22 +11,14 @@ import (
 	"reflect"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"fairlead.dev/fairlead/internal/model/skew"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	kjson "sigs.k8s.io/json"
 )
 
-// unreadableAnnotation exists only in a client's copy of an object. The key is invalid on purpose: users cannot
-// set it, and the API server refuses to replace a spec with the incomplete one.
-const unreadableAnnotation = "unreadable field"
-
 // unknownTime is the value that the CRDs use in their default conditions.
 const unknownTime = "1970-01-01T00:00:00Z"
-
-// UnreadableField returns the path of a field that o lacks because its value does not fit the Go type, or "".
-// The caller must refuse such an object, because the field may restrict access.
-func UnreadableField(o metav1.Object) string { return o.GetAnnotations()[unreadableAnnotation] }
 
 // decodesCompletely reports whether a typed client can read every field of an object of kind k.
 func (k kind) decodesCompletely(encoded []byte) bool {
@@ -58,7 +50,7 @@ func (k kind) makeReadable(o object) {
 		}
 	}
 	if len(removed) > 0 {
-		annotate(o, unreadableAnnotation, removed[0])
+		annotate(o, skew.UnreadableAnnotation, removed[0])
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/skew"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -83,7 +84,7 @@ func samplesOf(path string, schema apiextensionsv1.JSONSchemaProps) []sample {
 	return samples
 }
 
-// sampleObjects returns an object for each sample of a CRD. want holds the expected result of UnreadableField.
+// sampleObjects returns an object for each sample of a CRD. want holds the expected result of skew.UnreadableField.
 func sampleObjects(t *testing.T, crd apiextensionsv1.CustomResourceDefinition, decoder runtime.Decoder) (objects []json.RawMessage, want []string) {
 	for _, part := range []string{"spec", "status"} {
 		for _, s := range samplesOf(part, crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties[part]) {
@@ -173,7 +174,7 @@ func TestEveryValueOfEveryFieldDecodes(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%s with %s: %v", request, objects[i], err)
 				}
-				if got := gatewayapi.UnreadableField(o.(metav1.Object)); got != want[i] {
+				if got := skew.UnreadableField(o.(metav1.Object)); got != want[i] {
 					t.Errorf("%s with %s: got the unreadable field %q, want %q", request, objects[i], got, want[i])
 				}
 			}
@@ -192,7 +193,7 @@ func TestUnreadableValueLeavesOtherFieldsIntact(t *testing.T) {
 
 	var route gwv1.HTTPRoute
 	must(t, json.NewDecoder(response.Body).Decode(&route))
-	if got := gatewayapi.UnreadableField(&route); got != "spec.rules[1].filters[0].cors.maxAge" {
+	if got := skew.UnreadableField(&route); got != "spec.rules[1].filters[0].cors.maxAge" {
 		t.Errorf("got the unreadable field %q", got)
 	}
 	if route.Annotations["team"] != "shop" || *route.Spec.Rules[1].Matches[0].Path.Value != "/admin" {

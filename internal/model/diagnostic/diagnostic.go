@@ -3,6 +3,7 @@
 package diagnostic
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -11,9 +12,12 @@ import (
 type Problem struct{ Reason, Message string }
 
 // Problemf returns a Problem with a formatted message.
-func Problemf(reason, format string, args ...any) *Problem {
-	return &Problem{reason, fmt.Sprintf(format, args...)}
+func Problemf[Reason ~string](reason Reason, format string, args ...any) *Problem {
+	return &Problem{string(reason), fmt.Sprintf(format, args...)}
 }
+
+// First returns the first problem that is not nil. A condition has room for only one.
+func First(problems ...*Problem) *Problem { return cmp.Or(problems...) }
 
 // Truncate cuts s to at most limit bytes and, if it removed anything, appends an ellipsis.
 func Truncate(s string, limit int) string {

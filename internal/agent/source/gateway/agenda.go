@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // allGateways is the subject that every pass has. It stands for the GatewayClasses, Gateways, ListenerSets
 // and certificates.
-var allGateways = reference{}
+var allGateways = graph.ObjectRef{}
 
 // followUp is what the last pass for a subject has left to do.
 type followUp struct {
@@ -27,24 +28,24 @@ type followUp struct {
 // own methods can be called between steps.
 type agenda struct {
 	mu        sync.Mutex
-	followUps map[reference]followUp
+	followUps map[graph.ObjectRef]followUp
 	// errs holds the errors of the current pass.
 	errs []error
 }
 
 // begin starts a pass, which records the dependencies of its subjects again.
-func (a *agenda) begin(subjects sets.Set[reference]) {
+func (a *agenda) begin(subjects sets.Set[graph.ObjectRef]) {
 	a.errs = nil
 	for subject := range subjects {
 		a.forget(subject)
 	}
 }
 
-func (a *agenda) forget(subject reference) { delete(a.followUps, subject) }
+func (a *agenda) forget(subject graph.ObjectRef) { delete(a.followUps, subject) }
 
 // due returns the objects (subjects) that must be processed again without a watch event, because their last pass
 // failed or their requeue delay has ended.
-func (a *agenda) due() (subjects []reference) {
+func (a *agenda) due() (subjects []graph.ObjectRef) {
 	now := time.Now()
 	for subject, f := range a.followUps {
 		expired := !f.at.IsZero() && !f.at.After(now)
@@ -82,7 +83,7 @@ func (a *agenda) err() error { return errors.Join(a.errs...) }
 // outcome records the results of a pass for one subject. It is safe for concurrent use.
 type outcome struct {
 	agenda  *agenda
-	subject reference
+	subject graph.ObjectRef
 }
 
 // record calls edit while the agenda is locked.

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
@@ -27,7 +28,7 @@ func (p *reconcilePass) apply(ctx context.Context, write func(*reconcilePass, co
 	for _, change := range slices.Concat(dependencies, changes) {
 		needed.Insert(changeID(change))
 	}
-	p.retries.Retain(func(id objectID) bool { return needed.Has(id) || !p.model.affected.Has(id.subject) })
+	p.retries.Retain(func(id objectID) bool { return needed.Has(id) || !p.model.Affected.Has(id.subject) })
 
 	attemptedAll := inParallel(ctx, p, writeTasks(dependencies), write)
 	if !attemptedAll {
@@ -102,11 +103,11 @@ func (p *reconcilePass) write(ctx context.Context, change syncer.Change) error {
 
 // dependencyChanges returns the changes to RouteCertificates and TargetGroups.
 func (p *reconcilePass) dependencyChanges() (changes []syncer.Change) {
-	for name := range p.model.certificateUsers {
-		changes = append(changes, syncer.Change{Desired: p.model.certificates[name], Current: p.model.hub.certificates[name]})
+	for name := range p.model.CertificateUsers {
+		changes = append(changes, syncer.Change{Desired: p.model.Certificates[name], Current: p.model.hubState.Certificates[name]})
 	}
-	for _, used := range p.model.affectedServices() {
-		for _, port := range used.ports {
+	for key := range p.model.AffectedServices() {
+		for _, port := range p.ports[key] {
 			changes = append(changes, port.Changes...)
 		}
 	}
@@ -116,16 +117,16 @@ func (p *reconcilePass) dependencyChanges() (changes []syncer.Change) {
 // loadBalancerChanges returns the writes for the Gateways' LoadBalancers. It omits an update that waits for a
 // backend, unless that update refuses connections which are forwarded now.
 func (p *reconcilePass) loadBalancerChanges() (changes []syncer.Change) {
-	for _, g := range p.model.gateways {
-		next := p.desired.loadBalancers[g.hubID()]
+	for _, g := range p.model.Gateways {
+		next := p.desired.loadBalancers[g.HubID()]
 		if next == nil {
 			continue
 		}
 
-		if g.isLosingLoadBalancer() {
+		if g.IsLosingLoadBalancer() {
 			changes = append(changes, p.removalChanges(g)...)
-		} else if !p.desired.isPostponed(next) || tightensLoadBalancer(g.current, next) {
-			changes = append(changes, syncer.Change{Desired: next, Current: g.current})
+		} else if !p.desired.isPostponed(next) || tightensLoadBalancer(g.Current, next) {
+			changes = append(changes, syncer.Change{Desired: next, Current: g.Current})
 		}
 	}
 	return changes
@@ -134,27 +135,27 @@ func (p *reconcilePass) loadBalancerChanges() (changes []syncer.Change) {
 // removalChanges returns the next step in replacing a Gateway's LoadBalancer, usually because its class has changed.
 // The deletion waits until the Gateway's status shows no address, because the new LoadBalancer would request that
 // address again. If the edit also restricts access, the old LoadBalancer loses its ports in the meantime.
-func (p *reconcilePass) removalChanges(g *gateway) []syncer.Change {
+func (p *reconcilePass) removalChanges(g *graph.Gateway) []syncer.Change {
 	_, wait, stale := p.statusWrites.Pending(g.GetUID(), g.Object)
 	if stale {
 		p.outcome.requeue(wait)
 	}
-	mayShowAddress := stale || len(g.status.Addresses) > 0
-	if !mayShowAddress || g.current.DeletionTimestamp != nil {
-		return []syncer.Change{{Current: g.current}}
+	mayShowAddress := stale || len(g.Status.Addresses) > 0
+	if !mayShowAddress || g.Current.DeletionTimestamp != nil {
+		return []syncer.Change{{Current: g.Current}}
 	}
 
-	request := g.classRequest
-	becomesInternal := request != nil && request.InternalBy() != "" && !request.Produced(lbclass.CurrentOf(g.current))
-	if becomesInternal || tightensLoadBalancer(g.current, p.desired.loadBalancers[g.hubID()]) {
-		return []syncer.Change{{Desired: withoutPorts(g.current), Current: g.current}}
+	request := g.ClassRequest
+	becomesInternal := request != nil && request.InternalBy() != "" && !request.Produced(lbclass.CurrentOf(g.Current))
+	if becomesInternal || tightensLoadBalancer(g.Current, p.desired.loadBalancers[g.HubID()]) {
+		return []syncer.Change{{Desired: withoutPorts(g.Current), Current: g.Current}}
 	}
 	return nil
 }
 
 func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
 	for id, next := range p.desired.routes {
-		current := findOwn(p.model.hub.routes, id)
+		current := graph.FindOwn(p.model.hubState.routes, id)
 		if !p.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
@@ -166,9 +167,9 @@ func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
 // Desired deletes. It looks only at the objects that this reconcile recomputed (model.affected), because
 // p.desired lacks the Routes of all others.
 func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
-	for subject := range p.model.affected {
-		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hub, subject) {
-			if p.desired.routes[hubIDOf(current)] == nil {
+	for subject := range p.model.Affected {
+		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hubState, subject) {
+			if p.desired.routes[graph.HubIDOf(current)] == nil {
 				changes = append(changes, syncer.Change{Current: current})
 			}
 		}
@@ -180,8 +181,8 @@ func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
 // vanished without an observed deletion, its cluster may have been restored from a backup. Its
 // LoadBalancer then loses its ports, but keeps its address for the retention period.
 func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
-	for _, current := range p.model.hub.loadBalancers {
-		if p.desired.loadBalancers[hubIDOf(current)] != nil || current.DeletionTimestamp != nil {
+	for _, current := range p.model.hubState.LoadBalancers {
+		if p.desired.loadBalancers[graph.HubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
 		}
 		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{
@@ -205,9 +206,9 @@ func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) 
 
 // isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
 func (p *reconcilePass) isAbandoned(l *clusterv1.LoadBalancer) bool {
-	key, _ := hubname.OriginKey(kindGateway, l)
+	key, _ := hubname.OriginKey(graph.KindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
-	stillExists := p.model.configuration[reference{kindGateway, key}] != nil
+	stillExists := p.model.Configuration[graph.ObjectRef{graph.KindGateway, key}] != nil
 	seenDeleted := p.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
 	wasNotServed := len(l.Spec.Ports) == 0 && l.Annotations[v1alpha1.AnnotationRetainUntil] == ""
 	return stillExists || seenDeleted || wasNotServed

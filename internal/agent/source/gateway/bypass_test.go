@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -82,7 +82,7 @@ func TestNodePortBypassIsReportedOnce(t *testing.T) {
 func TestTenantCanRefuseNodePortBypass(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
-		hasTargets := func() bool { return !maps.Equal(s.servedRoute().Spec.Backends[0].Selector, routing.NoTargets()) }
+		hasTargets := func() bool { return !maps.Equal(s.servedRoute().Spec.Backends[0].Selector, routespec.NoTargets()) }
 		other := &v1.Service{}
 		s.create(other, "other", `spec: {selector: {app: other}, ipFamilies: [IPv4], ports: [{port: 81}]}`)
 		s.create(&discoveryv1.EndpointSlice{}, "other", otherEndpoints)

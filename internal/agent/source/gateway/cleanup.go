@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -25,13 +26,13 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 	// Continue after an error, to clean up as much as possible.
 	var errs []error
 	byKind := map[string][]runtime.Object{}
-	for _, kind := range Kinds() {
+	for _, kind := range graph.Kinds() {
 		objects, err := listForCleanup(ctx, tenant, kind, log)
 		errs = append(errs, err)
 		byKind[kind.Name] = objects
 	}
 
-	gateways := ownGatewayKeys(byKind[kindClass], byKind[kindGateway])
+	gateways := ownGatewayKeys(byKind[graph.KindGatewayClass], byKind[graph.KindGateway])
 	for kind, objects := range byKind {
 		for _, o := range objects {
 			cleared := o.DeepCopyObject().(client.Object)
@@ -50,8 +51,8 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 }
 
 // listForCleanup returns nothing if the CRD or the permission is missing, because both are optional.
-func listForCleanup(ctx context.Context, tenant client.Reader, kind Kind, log *slog.Logger) ([]runtime.Object, error) {
-	list := kind.newList()
+func listForCleanup(ctx context.Context, tenant client.Reader, kind graph.Kind, log *slog.Logger) ([]runtime.Object, error) {
+	list := kind.NewList()
 	err := tenant.List(ctx, list)
 	switch {
 	case meta.IsNoMatchError(err) || apierrors.IsNotFound(err):
@@ -106,7 +107,7 @@ func clearOwnStatus(object client.Object, ownGateways sets.Set[syncer.Key]) {
 			o.Status = gwv1.ListenerSetStatus{}
 		}
 	case *gwv1.HTTPRoute, *gwv1.GRPCRoute, *gwv1.TLSRoute, *gwv1.TCPRoute, *gwv1.UDPRoute:
-		status := routeStatusOf(o)
+		status := graph.RouteStatusOf(o)
 		status.Parents = slices.DeleteFunc(status.Parents, func(entry gwv1.RouteParentStatus) bool {
 			return entry.ControllerName == v1alpha1.GatewayController
 		})

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
@@ -35,7 +36,7 @@ func isCompanion(o client.Object) bool {
 	if len(routing.CompanionUsers(o)) > 0 {
 		return false
 	}
-	isService := func(owner metav1.OwnerReference) bool { return owner.Kind == kindService }
+	isService := func(owner metav1.OwnerReference) bool { return owner.Kind == graph.KindService }
 	return o.GetLabels()[routing.LabelBackend] != "" && slices.ContainsFunc(o.GetOwnerReferences(), isService)
 }
 
@@ -43,7 +44,7 @@ func indexCompanion(o client.Object) []string {
 	if !isCompanion(o) {
 		return nil
 	}
-	return []string{anyService, originalOf(o).key.String()}
+	return []string{anyService, originalOf(o).Key.String()}
 }
 
 func (s *source) listCompanions(ctx context.Context, original string) (map[syncer.Key]*v1.Service, error) {
@@ -55,8 +56,8 @@ func (s *source) listCompanions(ctx context.Context, original string) (map[synce
 // been unused for unusedPeriod, and the proxies have applied all Routes.
 func (p *reconcilePass) collect(ctx context.Context) {
 	expired := p.trackUnused(allGateways, p.model.unusedByGateways())
-	for subject := range p.model.affected {
-		if subject.kind == kindService {
+	for subject := range p.model.Affected {
+		if subject.Kind == graph.KindService {
 			unused, err := p.unusedByService(ctx, subject)
 			p.about(subject).outcome.fail(err)
 			expired = append(expired, p.trackUnused(subject, unused)...)
@@ -67,7 +68,7 @@ func (p *reconcilePass) collect(ctx context.Context) {
 	}
 
 	// A proxy that has not applied a Route may still use its previous backends.
-	if p.agenda.isIncomplete() || p.model.hub.waitsForProxies() {
+	if p.agenda.isIncomplete() || p.model.hubState.waitsForProxies() {
 		for _, t := range expired {
 			p.about(t.subject).outcome.requeue(syncer.DeletionPollInterval)
 		}
@@ -80,22 +81,20 @@ func (p *reconcilePass) collect(ctx context.Context) {
 
 // unusedByService returns the TargetGroups and companions (extra NodePort Services) that the agent created for
 // the backend Service subject, and that no route needs anymore. collect deletes them after a delay.
-func (p *reconcilePass) unusedByService(ctx context.Context, subject reference) (unused []client.Object, err error) {
+func (p *reconcilePass) unusedByService(ctx context.Context, subject graph.ObjectRef) (unused []client.Object, err error) {
 	podSets := sets.New[string]()
 	companionNames := sets.New[string]()
-	if used := p.model.services[subject.key]; used != nil {
-		for _, port := range used.ports {
-			podSets.Insert(port.PodSet)
-			companionNames.Insert(port.Companion)
-		}
+	for _, port := range p.ports[subject.Key] {
+		podSets.Insert(port.PodSet)
+		companionNames.Insert(port.Companion)
 	}
 
-	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](p.model.hub, subject) {
+	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](p.model.hubState, subject) {
 		if !podSets.Has(group.Labels[v1alpha1.LabelPods]) {
 			unused = append(unused, group)
 		}
 	}
-	companions, err := p.listCompanions(ctx, subject.key.String())
+	companions, err := p.listCompanions(ctx, subject.Key.String())
 	for _, companion := range companions {
 		if !companionNames.Has(companion.Name) {
 			unused = append(unused, companion)
@@ -110,16 +109,16 @@ func (p *reconcilePass) unusedByService(ctx context.Context, subject reference) 
 // A certificate that has only been renamed counts as used while a Route in the hub refers to its old name,
 // because Routes keep that name until the proxies have had time to load the new copy.
 func (m *model) unusedByGateways() (unused []client.Object) {
-	inRoutes := sync.OnceValue(m.hub.certificatesInRoutes)
-	for name, certificate := range m.hub.certificates {
-		if m.certificateUsers[name] > 0 {
+	inRoutes := sync.OnceValue(m.hubState.certificatesInRoutes)
+	for name, certificate := range m.hubState.Certificates {
+		if m.CertificateUsers[name] > 0 {
 			continue
 		}
 		if !m.isRenamed(certificate) || !inRoutes().Has(name) {
 			unused = append(unused, certificate)
 		}
 	}
-	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](m.hub, allGateways) {
+	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](m.hubState, allGateways) {
 		unused = append(unused, group)
 	}
 	return unused
@@ -128,9 +127,9 @@ func (m *model) unusedByGateways() (unused []client.Object) {
 // isRenamed reports whether a needed RouteCertificate has the same Secret and data as old, under another name.
 // See routing.Resolver.KeepLoadedCopies.
 func (m *model) isRenamed(old *v1alpha1.RouteCertificate) bool {
-	secret, _ := hubname.OriginKey(originSecret, old)
-	return slices.ContainsFunc(m.secrets[secret], func(use secretUse) bool {
-		return m.certificateUsers[use.name] > 0 && secretcopy.Same(old, m.certificates[use.name])
+	secret, _ := hubname.OriginKey(graph.OriginSecret, old)
+	return slices.ContainsFunc(m.Secrets[secret], func(use graph.SecretUse) bool {
+		return m.CertificateUsers[use.Name] > 0 && secretcopy.Same(old, m.Certificates[use.Name])
 	})
 }
 
@@ -144,7 +143,7 @@ func (h *hubState) certificatesInRoutes() sets.Set[string] {
 
 // trackUnused records since when each of a subject's objects has been unused. It returns those that have been
 // unused for unusedPeriod and can be deleted, and requeues the subject for the others.
-func (p *reconcilePass) trackUnused(subject reference, unused []client.Object) (expired []task[client.Object]) {
+func (p *reconcilePass) trackUnused(subject graph.ObjectRef, unused []client.Object) (expired []task[client.Object]) {
 	if len(unused) == 0 {
 		delete(p.unusedSince, subject)
 		return nil
@@ -180,7 +179,7 @@ func (h *hubState) waitsForProxies() bool {
 
 func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error {
 	if companion, ok := o.(*v1.Service); ok {
-		return p.resolver.Release(ctx, keyOf(companion), kindService, companion.Labels[routing.LabelBackend])
+		return p.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[routing.LabelBackend])
 	}
 	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{hubname.OriginOf(o)}, Obsolete: []client.Object{o}})
 	return err

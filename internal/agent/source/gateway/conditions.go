@@ -6,6 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -21,27 +22,11 @@ const (
 	conditionAccepted     = "Accepted"
 	conditionProgrammed   = "Programmed"
 	conditionResolvedRefs = "ResolvedRefs"
-	reasonPending         = "Pending"
-
-	// reasonSuperseded is for an accepted route whose connections go to an older one.
-	reasonSuperseded = "Superseded"
 )
 
 // waitingForHub is the problem of an object whose last change has not reached the proxies yet.
 func waitingForHub() *diagnostic.Problem {
-	return &diagnostic.Problem{Reason: reasonPending, Message: "waiting for the hub and its proxies"}
-}
-
-func isPending(problem *diagnostic.Problem) bool {
-	return problem != nil && problem.Reason == reasonPending
-}
-
-// withReason returns problem with a reason of the specification. Nil and Pending stay as they are.
-func withReason[Reason ~string](reason Reason, problem *diagnostic.Problem) *diagnostic.Problem {
-	if problem == nil || isPending(problem) {
-		return problem
-	}
-	return &diagnostic.Problem{Reason: string(reason), Message: problem.Message}
+	return &diagnostic.Problem{Reason: graph.ReasonPending, Message: "waiting for the hub and its proxies"}
 }
 
 // conditionList builds a list of conditions. It keeps the transition times of the old list.

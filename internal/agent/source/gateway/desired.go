@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
-	"fairlead.dev/fairlead/internal/model/source/lbaddress"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,8 +22,8 @@ import (
 
 // desired holds the LoadBalancers and Routes that the subjects of a pass need.
 type desired struct {
-	loadBalancers map[hubID]*clusterv1.LoadBalancer
-	routes        map[hubID]*v1alpha1.Route
+	loadBalancers map[graph.HubID]*clusterv1.LoadBalancer
+	routes        map[graph.HubID]*v1alpha1.Route
 	// origins holds the origins of the hub objects that each of them may refer to.
 	origins map[client.Object][]string
 	// postponed holds the objects that wait for a backend, unless they tighten access. The value is when
@@ -32,9 +32,12 @@ type desired struct {
 	// opening holds the Routes in which a backend lacks targets until a probe ends, and when to check again.
 	opening map[*v1alpha1.Route]time.Duration
 	// inUse caches the results of isInUse.
-	inUse map[*servicePort]bool
+	inUse map[*resolvedPort]bool
 	// nodePortWait returns when to check a closed node port again, or 0.
 	nodePortWait func(*syncer.NodePort) time.Duration
+	ports        resolvedPorts
+	// currentRoutes holds the Routes in the hub, by name.
+	currentRoutes map[string]*v1alpha1.Route
 	// earlier is from the previous passes.
 	earlier postponements
 }
@@ -42,36 +45,38 @@ type desired struct {
 // desired returns the LoadBalancers of all Gateways, and the hub Routes for their listeners and for the routes
 // that have changed. A rejected Gateway keeps its LoadBalancer without ports. resolvePorts must have found the
 // targets of the backends.
-func (m *model) desired(nodePortWait func(*syncer.NodePort) time.Duration, earlier postponements) *desired {
+func (m *model) desired(ports resolvedPorts, nodePortWait func(*syncer.NodePort) time.Duration, earlier postponements) *desired {
 	d := &desired{
 		nodePortWait:  nodePortWait,
+		ports:         ports,
+		currentRoutes: m.hubState.routes,
 		earlier:       earlier,
-		loadBalancers: map[hubID]*clusterv1.LoadBalancer{},
-		routes:        map[hubID]*v1alpha1.Route{},
+		loadBalancers: map[graph.HubID]*clusterv1.LoadBalancer{},
+		routes:        map[graph.HubID]*v1alpha1.Route{},
 		origins:       map[client.Object][]string{},
 		postponed:     map[client.Object]time.Duration{},
 		opening:       map[*v1alpha1.Route]time.Duration{},
-		inUse:         map[*servicePort]bool{},
+		inUse:         map[*resolvedPort]bool{},
 	}
-	for _, g := range m.gateways {
-		if g.rejected == nil {
+	for _, g := range m.Gateways {
+		if g.Rejected == nil {
 			d.addLoadBalancer(g)
 			d.addListenerRoutes(g)
-		} else if g.current != nil {
+		} else if g.Current != nil {
 			// A mistake must not cost the Gateway its address.
-			d.loadBalancers[g.hubID()] = withoutPorts(g.current)
+			d.loadBalancers[g.HubID()] = withoutPorts(g.Current)
 		}
 	}
-	for _, r := range affectedAmong(m, m.routes) {
-		for _, b := range r.bindings {
-			if len(b.hosts) > 0 {
-				d.addBindingRoute(b, findOwn(m.hub.routes, b.hubID()))
+	for _, r := range affectedAmong(m, m.Routes) {
+		for _, b := range r.Bindings {
+			if len(b.Hosts) > 0 {
+				d.addBindingRoute(b, graph.FindOwn(m.hubState.routes, b.HubID()))
 			}
 		}
 	}
 	for _, next := range d.routes {
 		for name := range routespec.Certificates(next) {
-			if copied := m.certificates[name]; copied != nil {
+			if copied := m.Certificates[name]; copied != nil {
 				d.allow(next, hubname.OriginOf(copied))
 			}
 		}
@@ -98,25 +103,25 @@ func withoutPorts(current *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 
 // addLoadBalancer adds the LoadBalancer for an accepted Gateway. It has one port for each distinct protocol and port
 // number among the listeners of the Gateway and its ListenerSets.
-func (d *desired) addLoadBalancer(g *gateway) {
-	next := syncer.LoadBalancer(g.hubName(), originAnnotations(kindGateway, g), g.loadBalancer)
-	next.Spec.ClassName = g.class.Class
-	next.Spec.PublishedAddresses = g.publishedAddresses()
-	g.class.Annotate(next.Annotations, lbclass.CurrentOf(g.current))
-	d.loadBalancers[g.hubID()] = next
+func (d *desired) addLoadBalancer(g *graph.Gateway) {
+	next := syncer.LoadBalancer(g.HubName(), originAnnotations(graph.KindGateway, g), g.LoadBalancer)
+	next.Spec.ClassName = g.Class.Class
+	next.Spec.PublishedAddresses = g.PublishedAddresses()
+	g.Class.Annotate(next.Annotations, lbclass.CurrentOf(g.Current))
+	d.loadBalancers[g.HubID()] = next
 
-	added := sets.New[socket]()
-	for _, p := range g.allParents() {
-		for _, l := range p.listeners {
-			at := l.socket()
-			if !l.hasPort() || added.Has(at) {
+	added := sets.New[graph.Socket]()
+	for _, p := range g.AllParents() {
+		for _, l := range p.Listeners {
+			at := l.Socket()
+			if !l.HasPort() || added.Has(at) {
 				continue
 			}
 			added.Insert(at)
 
-			name := strings.ToLower(fmt.Sprintf("%s-%d", at.protocol, at.port))
-			port := clusterv1.Port{Name: name, Protocol: at.protocol, Port: at.port, Mode: l.mode}
-			if l.isLayer4() {
+			name := strings.ToLower(fmt.Sprintf("%s-%d", at.Protocol, at.Port))
+			port := clusterv1.Port{Name: name, Protocol: at.Protocol, Port: at.Port, Mode: l.Mode}
+			if l.IsLayer4() {
 				port.Backends = d.portBackends(next, l)
 			}
 			next.Spec.Ports = append(next.Spec.Ports, port)
@@ -124,37 +129,23 @@ func (d *desired) addLoadBalancer(g *gateway) {
 	}
 }
 
-// publishedAddresses returns spec.publishedAddresses for the Gateway's LoadBalancer. A new LoadBalancer gets
-// the IP addresses in the Gateway's status, so that one that was lost in a hub restore gets them back. An
-// existing one keeps its value.
-func (g *gateway) publishedAddresses() (addresses []string) {
-	if g.current != nil {
-		return g.current.Spec.PublishedAddresses
-	}
-	for _, address := range g.status.Addresses {
-		if ip, err := lbaddress.Parse(address.Value); err == nil { // Another implementation may have left a hostname.
-			addresses = append(addresses, ip.String())
-		}
-	}
-	return addresses[:min(len(addresses), lbaddress.MaxRequests)]
-}
-
 // portBackends returns the backends of a TCP or UDP listener of next. The oldest route gets all traffic.
 // A backend without a selector refuses its share.
-func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backends []clusterv1.PortBackend) {
-	if len(l.routes) == 0 || l.invalid != nil || l.closed != nil {
+func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *graph.Listener) (backends []clusterv1.PortBackend) {
+	if len(l.Routes) == 0 || l.Invalid != nil || l.Closed != nil {
 		return []clusterv1.PortBackend{{Weight: 1}}
 	}
-	g := l.parent.gateway
-	b := l.routes[0].bindingTo(g)
-	for _, share := range b.shares {
+	g := l.Parent.Gateway
+	b := l.Routes[0].BindingTo(g)
+	for _, share := range b.Shares {
 		out := clusterv1.PortBackend{Weight: share.Weight}
-		if used, valid := b.backends[share.Backend]; valid {
-			d.allow(next, used.port.origin())
-			targets := used.port.routeBackend()
+		if used, valid := b.Backends[share.Backend]; valid {
+			port := d.ports.of(used.Port)
+			d.allow(next, port.origin())
+			targets := port.routeBackend()
 			out.Selector = targets.Selector
 			out.Port = targets.Port
-			d.postponeUntilReady(next, used.port, loadBalancerTargetPorts(g.current))
+			d.postponeUntilReady(next, port, loadBalancerTargetPorts(g.Current))
 		}
 		backends = append(backends, out)
 	}
@@ -164,16 +155,16 @@ func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *listener) (backe
 // addListenerRoutes adds a hub Route without rules for the Gateway and for each of its ListenerSets. It tells
 // the proxies the hostnames, certificates and TLS settings of their HTTP, HTTPS and TLS listeners, to which the
 // Routes with rules refer.
-func (d *desired) addListenerRoutes(g *gateway) {
-	for _, p := range g.allParents() {
+func (d *desired) addListenerRoutes(g *graph.Gateway) {
+	for _, p := range g.AllParents() {
 		var listeners []v1alpha1.RouteListener
-		for _, l := range p.listeners {
-			if l.hasPort() && !l.isLayer4() {
-				listeners = append(listeners, l.declared)
+		for _, l := range p.Listeners {
+			if l.HasPort() && !l.IsLayer4() {
+				listeners = append(listeners, l.Declared)
 			}
 		}
 		if len(listeners) > 0 {
-			next := d.addRoute(p.hubName(), p.kind, p, g)
+			next := d.addRoute(p.HubName(), p.Kind, p, g)
 			next.Spec.Listeners = listeners
 		}
 	}
@@ -182,78 +173,78 @@ func (d *desired) addListenerRoutes(g *gateway) {
 // addBindingRoute adds the hub Route that serves one HTTPRoute, GRPCRoute or TLSRoute on one Gateway. It also records
 // whether the write must wait for a backend, such as a node port that is not open yet. current is the Route in the
 // hub, or nil.
-func (d *desired) addBindingRoute(b *binding, current *v1alpha1.Route) {
-	next := d.addRoute(b.hubName(), b.route.kind, b.route, b.gateway)
-	next.Spec.VirtualHosts = b.hosts
+func (d *desired) addBindingRoute(b *graph.Binding, current *v1alpha1.Route) {
+	next := d.addRoute(b.HubName(), b.Route.Kind, b.Route, b.Gateway)
+	next.Spec.VirtualHosts = b.Hosts
 	d.addOverflowRoutes(b, next)
 	// An empty value withdraws the consent.
-	next.Annotations[v1alpha1.AnnotationMultiCluster] = b.route.GetAnnotations()[v1alpha1.AnnotationMultiCluster]
+	next.Annotations[v1alpha1.AnnotationMultiCluster] = b.Route.GetAnnotations()[v1alpha1.AnnotationMultiCluster]
 
 	portsInUse := routeTargetPorts(current)
-	for _, name := range slices.Sorted(maps.Keys(b.backends)) {
-		used := b.backends[name]
-		d.allow(next, used.port.origin())
-		out := used.port.routeBackend()
+	for _, name := range slices.Sorted(maps.Keys(b.Backends)) {
+		used := b.Backends[name]
+		port := d.ports.of(used.Port)
+		d.allow(next, port.origin())
+		out := port.routeBackend()
 		out.Name = name
-		out.TLS = used.tls
-		out.Balancing = used.balancing
-		if b.route.kind == kindGRPC && !used.ofPolicy {
-			out.Protocol = grpcProtocol(out.Protocol)
+		out.TLS = used.TLS
+		out.Balancing = used.Balancing
+		if b.Route.Kind == graph.KindGRPCRoute && !used.OfPolicy {
+			out.Protocol = graph.GRPCProtocol(out.Protocol)
 		}
 
 		// A probe can end at any time. In this order, that cannot cause a needless write without targets.
-		d.postponeUntilReady(next, used.port, portsInUse)
+		d.postponeUntilReady(next, port, portsInUse)
 		gate := routing.NodePortGate{
 			Current: current,
 			Wait:    d.nodePortWait,
-			InUse:   func(int32) bool { return d.isInUse(used.port) },
+			InUse:   func(int32) bool { return d.isInUse(port) },
 		}
-		if wait := gate.Apply(&out, used.port.NodePort); wait > 0 {
+		if wait := gate.Apply(&out, port.NodePort); wait > 0 {
 			d.opening[next] = syncer.Soonest(d.opening[next], wait)
 		}
 		next.Spec.Backends = append(next.Spec.Backends, out)
 	}
-	if b.route.kind == kindGRPC {
+	if b.Route.Kind == graph.KindGRPCRoute {
 		next.Spec = *next.Spec.DeepCopy() // The rules belong to the model.
-		makeInvalidSharesUnavailable(&next.Spec)
-		acceptGRPCWeb(&next.Spec)
+		graph.AdaptToGRPC(&next.Spec)
 	}
 }
 
 // isInUse reports whether a Route in the hub already sends requests to the node port of port. Another Route then need
 // not wait for that node port to open. The result is cached for the pass.
-func (d *desired) isInUse(port *servicePort) bool {
+func (d *desired) isInUse(port *resolvedPort) bool {
 	if inUse, known := d.inUse[port]; known {
 		return inUse
 	}
 
-	usesPort := func(b *binding) bool {
-		return routing.UsesNodePort(findOwn(b.model.hub.routes, b.hubID()), port.Backend.Port)
+	usesPort := func(b *graph.Binding) bool {
+		return routing.UsesNodePort(graph.FindOwn(d.currentRoutes, b.HubID()), port.Backend.Port)
 	}
-	d.inUse[port] = slices.ContainsFunc(port.routes.UnsortedList(), func(r *route) bool {
-		return slices.ContainsFunc(r.bindings, usesPort)
+	d.inUse[port] = slices.ContainsFunc(port.Routes.UnsortedList(), func(r *graph.Route) bool {
+		return slices.ContainsFunc(r.Bindings, usesPort)
 	})
 	return d.inUse[port]
 }
 
 // addRoute adds an empty Route on the LoadBalancer of g, for a tenant object of the given kind.
-func (d *desired) addRoute(name, kind string, origin client.Object, g *gateway) *v1alpha1.Route {
+func (d *desired) addRoute(name, kind string, origin client.Object, g *graph.Gateway) *v1alpha1.Route {
 	next := &v1alpha1.Route{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: originAnnotations(kind, origin)},
 		Spec: v1alpha1.RouteSpec{
-			ClassName:    g.class.Class,
-			LoadBalancer: g.hubName(),
+			ClassName:    g.Class.Class,
+			LoadBalancer: g.HubName(),
 			Precedence:   routespec.Precedence(origin),
 		},
 	}
-	d.routes[hubIDOf(next)] = next
-	d.allow(next, g.hubID().origin)
+	d.routes[graph.HubIDOf(next)] = next
+	d.allow(next, g.HubID().Origin)
 	return next
 }
 
 // postponeUntilReady postpones the write of o while port is unresolved, or is a new node port that may
 // still be closed. portsInUse holds the target ports of o in the hub, for which waiting gains nothing.
-func (d *desired) postponeUntilReady(o client.Object, port *servicePort, portsInUse []int32) {
+func (d *desired) postponeUntilReady(o client.Object, port *resolvedPort, portsInUse []int32) {
 	var wait time.Duration
 	if !slices.Contains(portsInUse, port.routeBackend().Port) && !d.earlier.isOverdue(o) {
 		wait = d.nodePortWait(port.NodePort)
@@ -290,4 +281,15 @@ func routeTargetPorts(r *v1alpha1.Route) (ports []int32) {
 		ports = append(ports, backend.Port)
 	}
 	return ports
+}
+
+// addOverflowRoutes moves the virtual hosts that exceed the schema's limit from first to further Routes.
+// Only the denials of an oversized route can be so many.
+func (d *desired) addOverflowRoutes(b *graph.Binding, first *v1alpha1.Route) {
+	chunks := slices.Collect(slices.Chunk(first.Spec.VirtualHosts, routespec.MaxVirtualHosts))
+	first.Spec.VirtualHosts = chunks[0]
+	for i, hosts := range chunks[1:] {
+		name := hubname.Hashed(b.Route.GetName(), first.Name, i)
+		d.addRoute(name, b.Route.Kind, b.Route, b.Gateway).Spec.VirtualHosts = hosts
+	}
 }

@@ -7,36 +7,14 @@ import (
 	"slices"
 	"time"
 
-	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
-	"fairlead.dev/fairlead/internal/model/diagnostic"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
-)
-
-const (
-	kindClass       = "GatewayClass"
-	kindGrant       = "ReferenceGrant"
-	kindGateway     = "Gateway"
-	kindListenerSet = "ListenerSet"
-	kindHTTP        = "HTTPRoute"
-	kindGRPC        = "GRPCRoute"
-	kindTLS         = "TLSRoute"
-	kindTCP         = "TCPRoute"
-	kindUDP         = "UDPRoute"
-	kindTLSPolicy   = "BackendTLSPolicy"
-	kindRoutePolicy = "RoutePolicy"
-	kindService     = "Service"
-	kindSecret      = "Secret"
-	kindConfigMap   = "ConfigMap"
-	kindNamespace   = "Namespace"
 )
 
 const (
@@ -46,73 +24,29 @@ const (
 	cacheTimeout = time.Minute
 )
 
-// Kind describes a kind of gateway.networking.k8s.io/v1, or RoutePolicy.
-type Kind struct {
-	Name, Resource string
-	Scope          meta.RESTScope
-	object         client.Object
-	list           client.ObjectList
-}
-
-// GroupVersionKind returns the version of the kind that the source reads.
-func (k Kind) GroupVersionKind() schema.GroupVersionKind {
-	if k.Name == kindRoutePolicy {
-		return policyv1.GroupVersion.WithKind(k.Name)
-	}
-	return schema.GroupVersionKind{Group: gwv1.GroupName, Version: gwv1.GroupVersion.Version, Kind: k.Name}
-}
-
-func (k Kind) newList() client.ObjectList { return k.list.DeepCopyObject().(client.ObjectList) }
-
-// Kinds returns the kinds that the source watches once their CRDs are installed. Gateway is the first.
-func Kinds() []Kind {
-	namespaced := meta.RESTScopeNamespace
-	return []Kind{
-		{kindGateway, "gateways", namespaced, &gwv1.Gateway{}, &gwv1.GatewayList{}},
-		{kindClass, "gatewayclasses", meta.RESTScopeRoot, &gwv1.GatewayClass{}, &gwv1.GatewayClassList{}},
-		{kindListenerSet, "listenersets", namespaced, &gwv1.ListenerSet{}, &gwv1.ListenerSetList{}},
-		{kindGrant, "referencegrants", namespaced, &gwv1.ReferenceGrant{}, &gwv1.ReferenceGrantList{}},
-		{kindTLSPolicy, "backendtlspolicies", namespaced, &gwv1.BackendTLSPolicy{}, &gwv1.BackendTLSPolicyList{}},
-		{kindRoutePolicy, "routepolicies", namespaced, &policyv1.RoutePolicy{}, &policyv1.RoutePolicyList{}},
-		{kindHTTP, "httproutes", namespaced, &gwv1.HTTPRoute{}, &gwv1.HTTPRouteList{}},
-		{kindGRPC, "grpcroutes", namespaced, &gwv1.GRPCRoute{}, &gwv1.GRPCRouteList{}},
-		{kindTLS, "tlsroutes", namespaced, &gwv1.TLSRoute{}, &gwv1.TLSRouteList{}},
-		{kindTCP, "tcproutes", namespaced, &gwv1.TCPRoute{}, &gwv1.TCPRouteList{}},
-		{kindUDP, "udproutes", namespaced, &gwv1.UDPRoute{}, &gwv1.UDPRouteList{}},
-	}
-}
-
-func hasKind(kinds []Kind, name string) bool {
-	return slices.ContainsFunc(kinds, func(k Kind) bool { return k.Name == name })
+func hasKind(kinds []graph.Kind, name string) bool {
+	return slices.ContainsFunc(kinds, func(k graph.Kind) bool { return k.Name == name })
 }
 
 // installation holds the cluster's CRDs, and the kinds that are cached.
 type installation struct {
 	crds  gatewayapi.Installation
-	kinds []Kind
+	kinds []graph.Kind
 	// changed holds the cached kinds whose CRD the last check found changed.
-	changed []Kind
+	changed []graph.Kind
 }
 
 // checkCached returns an error if the cluster has Gateways, and the CRD of a kind that is not cached.
 func (i *installation) checkCached() error {
-	if !i.crds.Serves(kindGateway) && !hasKind(i.kinds, kindGateway) {
+	if !i.crds.Serves(graph.KindGateway) && !hasKind(i.kinds, graph.KindGateway) {
 		return nil
 	}
-	for _, kind := range Kinds() {
+	for _, kind := range graph.Kinds() {
 		if i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
 			return fmt.Errorf("%s has a CRD, but cannot be listed yet", kind.Name)
 		}
 	}
 	return nil
-}
-
-// unsupportedVersion returns a problem with the first of the messages, or nil.
-func unsupportedVersion(messages []string) *diagnostic.Problem {
-	if len(messages) == 0 {
-		return nil
-	}
-	return problemf(gwv1.GatewayClassReasonUnsupportedVersion, "%s", messages[0])
 }
 
 // discover polls for the installation, upgrade and removal of the Gateway API CRDs until ctx is done, so that
@@ -123,7 +57,7 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 		err := s.refresh(ctx, c, &current)
 		if err != nil && ctx.Err() == nil {
 			s.Log.Warn("failed to check for Gateway API CRDs; retrying", "err", err)
-			s.Watches.RecordFailure(kindGateway)
+			s.Watches.RecordFailure(graph.KindGateway)
 		}
 
 		select {
@@ -144,7 +78,7 @@ func (s *source) refresh(ctx context.Context, c cache.Cache, current *installati
 
 	// The CRDs are read before the objects, so that the next check notices any change in between.
 	found, err := s.findNewKinds(ctx, current.kinds)
-	if len(current.kinds)+len(found) > 0 || current.crds.Serves(kindGateway) {
+	if len(current.kinds)+len(found) > 0 || current.crds.Serves(graph.KindGateway) {
 		err = errors.Join(err, s.readCRDs(ctx, current))
 	}
 	added, watchErr := s.watchKinds(ctx, c, found)
@@ -159,10 +93,10 @@ func (s *source) refresh(ctx context.Context, c cache.Cache, current *installati
 		return err
 	}
 
-	var kept, removed []Kind
+	var kept, removed []graph.Kind
 	for _, kind := range current.kinds {
 		// The CRD of RoutePolicy is not read, and a failed request alone must not lift restrictions.
-		if kind.Name != kindRoutePolicy && !current.crds.Serves(kind.Name) && apierrors.IsNotFound(s.probe(ctx, kind)) {
+		if kind.Name != graph.KindRoutePolicy && !current.crds.Serves(kind.Name) && apierrors.IsNotFound(s.probe(ctx, kind)) {
 			removed = append(removed, kind)
 		} else {
 			kept = append(kept, kind)
@@ -207,7 +141,7 @@ func (s *source) discardChangedKinds(ctx context.Context, c cache.Cache, current
 	var errs []error
 	for _, kind := range current.changed {
 		s.installed.Store(nil)
-		current.kinds = slices.DeleteFunc(slices.Clone(current.kinds), func(k Kind) bool { return k.Name == kind.Name })
+		current.kinds = slices.DeleteFunc(slices.Clone(current.kinds), func(k graph.Kind) bool { return k.Name == kind.Name })
 		errs = append(errs, s.stopWatching(ctx, c, kind))
 	}
 	current.changed = nil
@@ -223,24 +157,24 @@ func (s *source) publish(current installation) {
 }
 
 // stopWatching waits for the running pass, whose reads would start the informer again.
-func (s *source) stopWatching(ctx context.Context, c cache.Cache, kind Kind) error {
+func (s *source) stopWatching(ctx context.Context, c cache.Cache, kind graph.Kind) error {
 	s.passMu.Lock()
 	defer s.passMu.Unlock()
 	s.Log.Info("no longer watching Gateway API objects", "kind", kind.Name)
-	return c.RemoveInformer(ctx, kind.object)
+	return c.RemoveInformer(ctx, kind.Object)
 }
 
 // findNewKinds returns the installed kinds that are not watched yet. After an error, it returns those that
 // it has found so far.
-func (s *source) findNewKinds(ctx context.Context, watched []Kind) (found []Kind, err error) {
-	for _, kind := range Kinds() {
+func (s *source) findNewKinds(ctx context.Context, watched []graph.Kind) (found []graph.Kind, err error) {
+	for _, kind := range graph.Kinds() {
 		if hasKind(watched, kind.Name) {
 			continue
 		}
 
 		err := s.probe(ctx, kind)
 		switch {
-		case apierrors.IsNotFound(err) && kind.Name == kindGateway:
+		case apierrors.IsNotFound(err) && kind.Name == graph.KindGateway:
 			return nil, nil // The other kinds are useless without Gateways.
 		case apierrors.IsNotFound(err):
 		case err != nil:
@@ -253,7 +187,7 @@ func (s *source) findNewKinds(ctx context.Context, watched []Kind) (found []Kind
 }
 
 // watchKinds starts to watch kinds, and returns those that are cached, even after an error.
-func (s *source) watchKinds(ctx context.Context, c cache.Cache, kinds []Kind) ([]Kind, error) {
+func (s *source) watchKinds(ctx context.Context, c cache.Cache, kinds []graph.Kind) ([]graph.Kind, error) {
 	for i, kind := range kinds {
 		if err := s.watchKind(ctx, c, kind); err != nil {
 			return kinds[:i], err
@@ -264,21 +198,21 @@ func (s *source) watchKinds(ctx context.Context, c cache.Cache, kinds []Kind) ([
 }
 
 // probe returns a NotFound error if the CRD of a kind is not installed.
-func (s *source) probe(ctx context.Context, kind Kind) error {
+func (s *source) probe(ctx context.Context, kind graph.Kind) error {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
-	return s.TenantLive.List(ctx, kind.newList(), client.Limit(1))
+	return s.TenantLive.List(ctx, kind.NewList(), client.Limit(1))
 }
 
 // watchKind starts to watch a Gateway API kind whose CRD is installed, and returns once it is cached. For
 // Gateways, it also watches ConfigMaps (CA certificates) and Namespaces (selectors), and records observed
 // deletions, because the LoadBalancer of a Gateway that merely vanishes keeps its address for a while.
-func (s *source) watchKind(ctx context.Context, c cache.Cache, kind Kind) error {
-	if kind.Name == kindGateway {
+func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) error {
+	if kind.Name == graph.KindGateway {
 		// A cluster without Gateway API needs no cache of these.
-		for name, object := range map[string]client.Object{kindConfigMap: &v1.ConfigMap{}, kindNamespace: &v1.Namespace{}} {
+		for name, object := range map[string]client.Object{graph.KindConfigMap: &v1.ConfigMap{}, graph.KindNamespace: &v1.Namespace{}} {
 			err := watch(ctx, c, object, func(o client.Object, _ syncer.EventType) {
-				s.requestPassIfReferenced(reference{name, keyOf(o)})
+				s.requestPassIfReferenced(graph.ObjectRef{name, keyOf(o)})
 			})
 			if err != nil {
 				return err
@@ -288,14 +222,14 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind Kind) error 
 
 	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)
 	defer cancel()
-	return watch(ctx, c, kind.object, func(o client.Object, event syncer.EventType) {
-		if event == syncer.Deleted && kind.Name == kindGateway {
+	return watch(ctx, c, kind.Object, func(o client.Object, event syncer.EventType) {
+		if event == syncer.Deleted && kind.Name == graph.KindGateway {
 			s.deletedGateways.Add(o.GetUID())
 		}
 		if event != syncer.Updated {
 			s.statusWrites.Forget(o.GetUID())
 		}
-		s.requestPassFor(reference{kind.Name, keyOf(o)})
+		s.requestPassFor(graph.ObjectRef{kind.Name, keyOf(o)})
 	})
 }
 

@@ -7,17 +7,11 @@
 // Each Gateway and ListenerSet also has a Route that declares its other listeners, and each
 // HTTPRoute, GRPCRoute and TLSRoute has a Route per Gateway.
 //
-// A parent is a Gateway or ListenerSet, and a binding is the translation of one route for one Gateway. A
-// companion is an extra Service that gives a backend a node port. Foreign policies are those of other
-// implementations, which Fairlead only warns about.
-//
-// RoutePolicies add their settings to the rules of the routes and listeners that they target.
+// Package gatewaygraph translates the objects, and this package does all that needs a cluster. A companion is an
+// extra Service that gives a backend a node port.
 //
 // The model outlives a pass. A pass updates it with the objects that have changed, and runs the later steps
 // for the Gateways and for the affected routes, Services and policies. These are its subjects. A change
 // that can affect any route, such as that of a listener, a ReferenceGrant or a policy, builds a new model,
 // in which everything is affected. update.go tells the two apart. Only differences are written.
-//
-// Each feature of an HTTP rule has a file named http_FEATURE.go. To add one, write its function and call
-// it from applyFilter or actions in http.go. Until then, a rule that uses it fails its requests.
 package gateway

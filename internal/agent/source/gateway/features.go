@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 	"sigs.k8s.io/gateway-api/pkg/features"
 )
@@ -18,24 +19,24 @@ func supportedFeatures(crds gatewayapi.Installation) (supported []gwv1.Supported
 		}
 	}
 
-	addIf(crds.Serves(kindGateway),
+	addIf(crds.Serves(graph.KindGateway),
 		features.SupportGateway,
 		features.SupportGatewayPort8080,
 		features.SupportGatewayStaticAddresses,
 		features.SupportGatewayHTTPListenerIsolation,
 		features.SupportGatewayHTTPSListenerDetectMisdirectedRequests,
 	)
-	addIf(crds.Serves(kindGrant), features.SupportReferenceGrant)
-	addIf(crds.Serves(kindListenerSet) && crds.HasField(kindGateway, "spec.allowedListeners"), features.SupportListenerSet)
-	addIf(crds.IsOptional(kindGateway, "spec.addresses", "value"), features.SupportGatewayAddressEmpty)
-	addIf(crds.HasField(kindGateway, "spec.tls.frontend"),
+	addIf(crds.Serves(graph.KindReferenceGrant), features.SupportReferenceGrant)
+	addIf(crds.Serves(graph.KindListenerSet) && crds.HasField(graph.KindGateway, "spec.allowedListeners"), features.SupportListenerSet)
+	addIf(crds.IsOptional(graph.KindGateway, "spec.addresses", "value"), features.SupportGatewayAddressEmpty)
+	addIf(crds.HasField(graph.KindGateway, "spec.tls.frontend"),
 		features.SupportGatewayFrontendClientCertificateValidation,
 		features.SupportGatewayFrontendClientCertificateValidationInsecureFallback,
 	)
-	addIf(crds.HasField(kindGateway, "spec.tls.backend"), features.SupportGatewayBackendClientCertificate)
-	addIf(crds.Serves(kindTLSPolicy), features.SupportBackendTLSPolicy)
-	addIf(crds.HasField(kindTLSPolicy, "spec.validation.subjectAltNames"), features.SupportBackendTLSPolicySANValidation)
-	addIf(crds.Serves(kindHTTP),
+	addIf(crds.HasField(graph.KindGateway, "spec.tls.backend"), features.SupportGatewayBackendClientCertificate)
+	addIf(crds.Serves(graph.KindTLSPolicy), features.SupportBackendTLSPolicy)
+	addIf(crds.HasField(graph.KindTLSPolicy, "spec.validation.subjectAltNames"), features.SupportBackendTLSPolicySANValidation)
+	addIf(crds.Serves(graph.KindHTTPRoute),
 		features.SupportHTTPRoute,
 		features.SupportHTTPRouteParentRefPort,
 		features.SupportHTTPRouteDestinationPortMatching,
@@ -55,29 +56,29 @@ func supportedFeatures(crds gatewayapi.Installation) (supported []gwv1.Supported
 		features.SupportHTTPRouteBackendProtocolH2C,
 		features.SupportHTTPRouteBackendProtocolWebSocket,
 	)
-	addIf(crds.HasField(kindHTTP, "spec.rules.name"), features.SupportHTTPRouteNamedRouteRule)
-	addIf(crds.HasField(kindHTTP, "spec.rules.filters.cors"), features.SupportHTTPRouteCORS)
-	addIf(crds.HasValue(kindHTTP, "spec.rules.filters.requestRedirect.statusCode", "308"),
+	addIf(crds.HasField(graph.KindHTTPRoute, "spec.rules.name"), features.SupportHTTPRouteNamedRouteRule)
+	addIf(crds.HasField(graph.KindHTTPRoute, "spec.rules.filters.cors"), features.SupportHTTPRouteCORS)
+	addIf(crds.HasValue(graph.KindHTTPRoute, "spec.rules.filters.requestRedirect.statusCode", "308"),
 		features.SupportHTTPRoute303RedirectStatusCode,
 		features.SupportHTTPRoute307RedirectStatusCode,
 		features.SupportHTTPRoute308RedirectStatusCode,
 	)
-	addIf(crds.HasField(kindHTTP, "spec.rules.filters.requestMirror.percent"), features.SupportHTTPRouteRequestPercentageMirror)
-	addIf(crds.HasField(kindHTTP, "spec.rules.filters.externalAuth"),
+	addIf(crds.HasField(graph.KindHTTPRoute, "spec.rules.filters.requestMirror.percent"), features.SupportHTTPRouteRequestPercentageMirror)
+	addIf(crds.HasField(graph.KindHTTPRoute, "spec.rules.filters.externalAuth"),
 		features.SupportHTTPRouteExternalAuth,
 		features.SupportHTTPRouteExternalAuthHTTP,
 		features.SupportHTTPRouteExternalAuthForwardBody,
 	)
-	addIf(crds.Serves(kindGRPC), features.SupportGRPCRoute, features.SupportGRPCRouteRequestHeaderModifier)
-	addIf(crds.HasField(kindGRPC, "spec.rules.name"), features.SupportGRPCRouteNamedRouteRule)
-	addIf(crds.Serves(kindTLS),
+	addIf(crds.Serves(graph.KindGRPCRoute), features.SupportGRPCRoute, features.SupportGRPCRouteRequestHeaderModifier)
+	addIf(crds.HasField(graph.KindGRPCRoute, "spec.rules.name"), features.SupportGRPCRouteNamedRouteRule)
+	addIf(crds.Serves(graph.KindTLSRoute),
 		features.SupportTLSRoute,
 		features.SupportTLSRouteModeTerminate,
 		features.SupportTLSRouteModeMixed,
 	)
-	addIf(crds.Serves(kindTCP), features.SupportTCPRoute)
-	addIf(crds.Serves(kindUDP), features.SupportUDPRoute)
-	addIf(crds.HasField(kindHTTP, "spec.rules.retry"),
+	addIf(crds.Serves(graph.KindTCPRoute), features.SupportTCPRoute)
+	addIf(crds.Serves(graph.KindUDPRoute), features.SupportUDPRoute)
+	addIf(crds.HasField(graph.KindHTTPRoute, "spec.rules.retry"),
 		features.SupportHTTPRouteRetryCodes,
 		features.SupportHTTPRouteRetryConnectionError,
 	)

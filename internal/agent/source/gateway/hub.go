@@ -10,66 +10,46 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// These kinds in origin annotations keep the source's objects apart from those for Ingresses.
-const (
-	originSecret  = string(v1alpha1.OriginGatewaySecret)
-	originService = string(v1alpha1.OriginGatewayService)
-)
-
 // hubState holds the source's objects in the hub by name. They must not be modified.
 type hubState struct {
-	loadBalancers map[string]*clusterv1.LoadBalancer
-	routes        map[string]*v1alpha1.Route
-	certificates  map[string]*v1alpha1.RouteCertificate
-	groups        map[string]*v1alpha1.TargetGroup
+	graph.HubObjects
+	routes map[string]*v1alpha1.Route
+	groups map[string]*v1alpha1.TargetGroup
 	// bySubject holds the same objects by their subject.
-	bySubject map[reference]map[objectID]client.Object
+	bySubject map[graph.ObjectRef]map[objectID]client.Object
 }
 
 // objectID identifies an object in the hub.
 type objectID struct {
 	kind    reflect.Type
 	name    string
-	subject reference
+	subject graph.ObjectRef
 }
 
 func idOf(o client.Object) objectID {
 	return objectID{reflect.TypeOf(o), o.GetName(), subjectOf(o)}
 }
 
-// hubID identifies a LoadBalancer or Route. The name is not enough, because those of two origins can collide.
-type hubID struct{ name, origin string }
-
-func hubIDOf(o client.Object) hubID { return hubID{o.GetName(), hubname.OriginOf(o)} }
-
-// findOwn returns the object that has both the name and the origin of id, or nil.
-func findOwn[T client.Object](byName map[string]T, id hubID) T {
-	if o, exists := byName[id.name]; exists && hubIDOf(o) == id {
-		return o
-	}
-	var none T
-	return none
-}
-
 // subjectOf returns the tenant object (subject) under which passes write and delete a hub object: the route for its
 // Route, the Service for its TargetGroups, and allGateways for everything else.
-func subjectOf(o client.Object) reference {
+func subjectOf(o client.Object) graph.ObjectRef {
 	origin := v1alpha1.OriginOf(o)
 	kind := string(origin.Kind)
 	switch o.(type) {
 	case *v1alpha1.Route:
-		if isRouteKind(kind) {
-			return reference{kind, origin.Key()}
+		if graph.IsRouteKind(kind) {
+			return graph.ObjectRef{kind, origin.Key()}
 		}
 	case *v1alpha1.TargetGroup:
-		if kind == originService {
-			return reference{kindService, origin.Key()}
+		if kind == graph.OriginService {
+			return graph.ObjectRef{graph.KindService, origin.Key()}
 		}
 	}
 	return allGateways
@@ -85,7 +65,7 @@ func originAnnotations(kind string, o client.Object) map[string]string {
 // owned reports whether the source created a hub object.
 func owned(o client.Object) bool {
 	switch string(v1alpha1.OriginOf(o).Kind) {
-	case kindGateway, kindListenerSet, kindHTTP, kindGRPC, kindTLS, originSecret, originService:
+	case graph.KindGateway, graph.KindListenerSet, graph.KindHTTPRoute, graph.KindGRPCRoute, graph.KindTLSRoute, graph.OriginSecret, graph.OriginService:
 		return true
 	}
 	return false
@@ -95,11 +75,13 @@ func owned(o client.Object) bool {
 // The result is the current state with which the reconciler compares the desired objects.
 func readHub(ctx context.Context, from client.Reader, namespace string) (*hubState, error) {
 	hub := &hubState{
-		loadBalancers: map[string]*clusterv1.LoadBalancer{},
-		routes:        map[string]*v1alpha1.Route{},
-		certificates:  map[string]*v1alpha1.RouteCertificate{},
-		groups:        map[string]*v1alpha1.TargetGroup{},
-		bySubject:     map[reference]map[objectID]client.Object{},
+		HubObjects: graph.HubObjects{
+			LoadBalancers: map[string]*clusterv1.LoadBalancer{},
+			Certificates:  map[string]*v1alpha1.RouteCertificate{},
+		},
+		routes:    map[string]*v1alpha1.Route{},
+		groups:    map[string]*v1alpha1.TargetGroup{},
+		bySubject: map[graph.ObjectRef]map[objectID]client.Object{},
 	}
 	return hub, errors.Join(
 		listOwned(ctx, from, namespace, &clusterv1.LoadBalancerList{}, hub),
@@ -126,11 +108,11 @@ func listOwned(ctx context.Context, from client.Reader, namespace string, list c
 func (h *hubState) replace(id objectID, next client.Object) {
 	switch id.kind {
 	case reflect.TypeFor[*clusterv1.LoadBalancer]():
-		replaceIn(h, h.loadBalancers, id.name, next)
+		replaceIn(h, h.LoadBalancers, id.name, next)
 	case reflect.TypeFor[*v1alpha1.Route]():
 		replaceIn(h, h.routes, id.name, next)
 	case reflect.TypeFor[*v1alpha1.RouteCertificate]():
-		replaceIn(h, h.certificates, id.name, next)
+		replaceIn(h, h.Certificates, id.name, next)
 	case reflect.TypeFor[*v1alpha1.TargetGroup]():
 		replaceIn(h, h.groups, id.name, next)
 	}
@@ -161,7 +143,7 @@ func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, n
 }
 
 // hubObjectsOf returns a subject's objects of type T, sorted by name.
-func hubObjectsOf[T client.Object](h *hubState, subject reference) (found []T) {
+func hubObjectsOf[T client.Object](h *hubState, subject graph.ObjectRef) (found []T) {
 	for _, o := range h.bySubject[subject] {
 		if typed, ok := o.(T); ok {
 			found = append(found, typed)

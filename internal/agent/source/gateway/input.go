@@ -4,59 +4,43 @@ import (
 	"cmp"
 	"context"
 	"reflect"
-	"slices"
 
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/model/source/routespec"
-	"fairlead.dev/fairlead/internal/model/source/secretcopy"
+	"fairlead.dev/fairlead/internal/kube/gatewayapi"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// reference identifies an object in the tenant cluster.
-type reference struct {
-	kind string
-	key  syncer.Key
+// model is the graph of a cluster's Gateway API objects, with what the agent knows about the hub and has found
+// while it computed their status.
+type model struct {
+	*graph.Graph
+	hubState *hubState
+	crds     gatewayapi.Installation
+	// kinds holds the pointer type of each installed kind.
+	kinds map[string]reflect.Type
+	// listenerProblems says why listeners did not serve traffic when their status was computed.
+	listenerProblems map[*graph.Listener]*diagnostic.Problem
+	// unsettledRoutes holds the routes that had a problem, or a listener with one, when their status was computed.
+	unsettledRoutes sets.Set[graph.ObjectRef]
 }
-
-// input reads the tenant cluster's cache during one pass.
-type input struct {
-	// get reads an object of the core API group into the given one, and reports whether it exists.
-	get func(reference, client.Object) bool
-	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
-	assume func(reference) bool
-	// secretNamespaces says which Secrets get can read.
-	secretNamespaces secretcopy.Namespaces
-	// err is the first error of get. It makes the model unusable.
-	err error
-}
-
-func (in *input) assumes(ref reference) bool { return in.assume != nil && in.assume(ref) }
 
 // newInput returns an input that records the references that it follows, so that changes to other
 // Services, Secrets, ConfigMaps and Namespaces start no pass.
-func (s *source) newInput(ctx context.Context) *input {
-	in := &input{secretNamespaces: s.SecretNamespaces}
-	in.get = func(ref reference, into client.Object) bool {
+func (s *source) newInput(ctx context.Context) *graph.Input {
+	in := &graph.Input{SecretNamespaces: s.SecretNamespaces}
+	in.Get = func(ref graph.ObjectRef, into graph.Object) bool {
 		s.references.Store(ref, s.modelNumber) // before the read, so that no change is missed
-		err := s.Tenant.Get(ctx, ref.key, into)
-		in.err = firstError(in.err, client.IgnoreNotFound(err))
+		err := s.Tenant.Get(ctx, ref.Key, into)
+		in.Err = cmp.Or(in.Err, client.IgnoreNotFound(err))
 		return err == nil
 	}
 	return in
-}
-
-// objectsOf returns the objects of type T, oldest first.
-func objectsOf[T client.Object](objects map[reference]client.Object) (found []T) {
-	for _, o := range objects {
-		if typed, ok := o.(T); ok {
-			found = append(found, typed)
-		}
-	}
-	sortByAge(found)
-	return found
 }
 
 // buildModel reads all Gateway API objects and the source's hub objects into a new model. newReconcilePass calls it when there
@@ -77,12 +61,24 @@ func (s *source) buildModel(ctx context.Context, installed installation, hubRead
 	}
 
 	s.modelNumber++
-	m := newModel(s.newInput(ctx), hub, s.Defaults)
-	m.foreignPolicies = ptr.Deref(s.foreignPolicies.Load(), nil)
-	m.build(installed, objects)
-	s.hasGateways.Store(len(m.gateways) > 0)
-	if m.in.err != nil {
-		return nil, m.in.err
+	m := &model{
+		Graph:            graph.New(s.newInput(ctx), hub.HubObjects, s.Defaults),
+		hubState:         hub,
+		crds:             installed.crds,
+		kinds:            map[string]reflect.Type{},
+		listenerProblems: map[*graph.Listener]*diagnostic.Problem{},
+		unsettledRoutes:  sets.New[graph.ObjectRef](),
+	}
+	for _, kind := range installed.kinds {
+		m.kinds[kind.Name] = reflect.TypeOf(kind.Object)
+	}
+	m.CRDProblems = installed.crds.Problems
+	m.ForeignPolicies = ptr.Deref(s.foreignPolicies.Load(), nil)
+	m.Build(objects)
+	m.Affected.Insert(allGateways)
+	s.hasGateways.Store(len(m.Gateways) > 0)
+	if m.Input.Err != nil {
+		return nil, m.Input.Err
 	}
 	for ref, lastModel := range s.references.Range {
 		if lastModel != s.modelNumber {
@@ -92,31 +88,34 @@ func (s *source) buildModel(ctx context.Context, installed installation, hubRead
 
 	// A subject that no longer exists may have left something behind.
 	for _, companion := range companions {
-		m.affected.Insert(originalOf(companion))
+		m.Affected.Insert(originalOf(companion))
 	}
 	for subject := range hub.bySubject {
-		m.affected.Insert(subject)
+		m.Affected.Insert(subject)
 	}
 	for subject := range s.agenda.followUps {
-		m.affected.Insert(subject)
+		m.Affected.Insert(subject)
+	}
+	for key := range s.ports {
+		m.Affected.Insert(graph.ObjectRef{graph.KindService, key})
 	}
 	for subject := range s.unusedSince {
-		m.affected.Insert(subject)
+		m.Affected.Insert(subject)
 	}
 	return m, nil
 }
 
 // listObjects returns shallow copies of the objects of the installed kinds.
-func (s *source) listObjects(ctx context.Context, installed []Kind) (map[reference]client.Object, error) {
-	objects := map[reference]client.Object{}
+func (s *source) listObjects(ctx context.Context, installed []graph.Kind) (map[graph.ObjectRef]graph.Object, error) {
+	objects := map[graph.ObjectRef]graph.Object{}
 	for _, kind := range installed {
-		list := kind.newList()
+		list := kind.NewList()
 		if err := s.Tenant.List(ctx, list); err != nil {
 			return nil, err
 		}
 		err := meta.EachListItemWithAlloc(list, func(item runtime.Object) error {
 			o := item.(client.Object)
-			objects[reference{kind.Name, keyOf(o)}] = o
+			objects[graph.ObjectRef{kind.Name, keyOf(o)}] = o
 			return nil
 		})
 		if err != nil {
@@ -135,10 +134,15 @@ func readObject(ctx context.Context, from client.Reader, kind reflect.Type, key 
 	return o, nil
 }
 
-func sortByAge[T client.Object](objects []T) {
-	keys := make(map[client.Object]string, len(objects))
-	for _, o := range objects {
-		keys[o] = routespec.Precedence(o)
+// affectedAmong returns the entries of all that are subjects of the current pass.
+func affectedAmong[T any](m *model, all map[graph.ObjectRef]T) map[graph.ObjectRef]T {
+	found := map[graph.ObjectRef]T{}
+	for subject := range m.Affected {
+		if entry, exists := all[subject]; exists {
+			found[subject] = entry
+		}
 	}
-	slices.SortStableFunc(objects, func(a, b T) int { return cmp.Compare(keys[a], keys[b]) })
+	return found
 }
+
+func keyOf(o client.Object) syncer.Key { return client.ObjectKeyFromObject(o) }

@@ -25,7 +25,7 @@ func (p *reconcilePass) orderRouteChanges(changes []syncer.Change) (safe []synce
 
 	for id := range p.waiting {
 		switch t := p.transitions[id]; {
-		case t == nil || p.model.affected.Has(id.subject):
+		case t == nil || p.model.Affected.Has(id.subject):
 			p.waiting.Delete(id)
 		case !mustWait(t):
 			p.about(id.subject).outcome.leaveToNextPass()
@@ -52,8 +52,8 @@ func (p *reconcilePass) orderRouteChanges(changes []syncer.Change) (safe []synce
 // recordTransitions replaces the transitions of the subjects of this pass.
 func (p *reconcilePass) recordTransitions(changes []syncer.Change) {
 	maps.DeleteFunc(p.transitions, func(id objectID, _ *routespec.Transition) bool {
-		isGone := p.model.routes[id.subject] == nil && len(p.model.hub.bySubject[id.subject]) == 0
-		return isGone || p.model.affected.Has(id.subject)
+		isGone := p.model.Routes[id.subject] == nil && len(p.model.hubState.bySubject[id.subject]) == 0
+		return isGone || p.model.Affected.Has(id.subject)
 	})
 
 	for _, change := range changes {
@@ -83,7 +83,7 @@ func (p *reconcilePass) interimChange(change syncer.Change, t *routespec.Transit
 		p.desired.origins[interim] = p.desired.origins[next]
 	case t.Closes():
 		interim.ObjectMeta = metav1.ObjectMeta{Name: current.Name, Annotations: current.Annotations}
-		if parent := p.model.hub.loadBalancers[current.Spec.LoadBalancer]; parent != nil {
+		if parent := p.model.hubState.LoadBalancers[current.Spec.LoadBalancer]; parent != nil {
 			p.desired.allow(interim, hubname.OriginOf(parent))
 		}
 	default:
@@ -101,7 +101,7 @@ func (p *reconcilePass) waitingProblem(id objectID) *diagnostic.Problem {
 
 	for otherID, other := range p.transitions {
 		if p.transitions[id].WaitsFor(other) && p.retries.Problem(otherID) != nil {
-			return problemf(syncer.ReasonRejectedByHub, "the last change is incomplete, because it could open restricted requests "+
+			return diagnostic.Problemf(syncer.ReasonRejectedByHub, "the last change is incomplete, because it could open restricted requests "+
 				"until the hub accepts the change to another route or listener; check the status of the Gateway and its other routes")
 		}
 	}

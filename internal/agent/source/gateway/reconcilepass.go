@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -33,7 +34,7 @@ type reconcilePass struct {
 }
 
 // about returns a copy of p whose delays and errors make a later pass return to subject.
-func (p *reconcilePass) about(subject reference) *reconcilePass {
+func (p *reconcilePass) about(subject graph.ObjectRef) *reconcilePass {
 	narrowed := *p
 	narrowed.outcome.subject = subject
 	return &narrowed
@@ -57,11 +58,11 @@ func (s *source) newReconcilePass(ctx context.Context, hubReader client.Reader) 
 		}
 		s.model = m
 	}
-	s.agenda.begin(s.model.affected)
+	s.agenda.begin(s.model.Affected)
 
 	p := &reconcilePass{source: s, outcome: outcome{agenda: &s.agenda, subject: allGateways}}
 	p.resolvePorts(ctx)
-	p.desired = s.model.desired(s.KubeProxyWait, s.postponements)
+	p.desired = s.model.desired(s.ports, s.KubeProxyWait, s.postponements)
 	p.keepLoadedCopies(ctx)
 	s.postponements.update(p.desired)
 	for o, wait := range p.desired.postponed {
@@ -73,7 +74,7 @@ func (s *source) newReconcilePass(ctx context.Context, hubReader client.Reader) 
 	return p, nil
 }
 
-func (p *reconcilePass) completeLater(subject reference, wait time.Duration) {
+func (p *reconcilePass) completeLater(subject graph.ObjectRef, wait time.Duration) {
 	result := p.about(subject).outcome
 	result.markIncomplete()
 	result.requeue(wait)
@@ -83,11 +84,11 @@ func (p *reconcilePass) completeLater(subject reference, wait time.Duration) {
 // the old name until the proxies have had time to load the new copy.
 func (p *reconcilePass) keepLoadedCopies(ctx context.Context) {
 	for id, next := range p.desired.routes {
-		wait, err := p.resolver.KeepLoadedCopies(ctx, findOwn(p.model.hub.routes, id), next, p.model.certificates)
+		wait, err := p.resolver.KeepLoadedCopies(ctx, graph.FindOwn(p.model.hubState.routes, id), next, p.model.Certificates)
 		result := p.about(subjectOf(next)).outcome
 		result.fail(err)
 		if wait > 0 {
-			p.model.keptCopies = true
+			p.model.KeptCopies = true
 			result.requeue(wait)
 		}
 	}
@@ -95,7 +96,7 @@ func (p *reconcilePass) keepLoadedCopies(ctx context.Context) {
 
 // task is an item of work for a subject.
 type task[T any] struct {
-	subject reference
+	subject graph.ObjectRef
 	item    T
 }
 

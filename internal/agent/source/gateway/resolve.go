@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"slices"
@@ -9,29 +10,37 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/routespec"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
 )
 
-// servicePort is a port that at least one route refers to.
-type servicePort struct {
-	id      string
-	service *v1.Service
-	port    v1.ServicePort
-	// routes holds the attached routes that use the port. Without any, it is not resolved.
-	routes sets.Set[*route]
-	// refused is true if the port gets no targets because a node port would bypass the route's restrictions.
-	refused bool
+// resolvedPort is a Service port with its targets.
+type resolvedPort struct {
+	*graph.ServicePort
 	resolution
 }
 
-// origin returns the origin of the TargetGroups for p.
-func (p *servicePort) origin() string { return hubname.OriginFor(originService, keyOf(p.service)) }
+// resolvedPorts holds the ports of each Service that routes refer to, by ID. It outlives a model.
+type resolvedPorts map[syncer.Key]map[string]*resolvedPort
 
-// resolution holds the targets of a servicePort.
+// of returns the targets of a port. They are not resolved if no attached route uses it.
+func (r resolvedPorts) of(port *graph.ServicePort) *resolvedPort {
+	if port.Refusal != nil {
+		return &resolvedPort{port, resolution{resolved: true, Targets: routing.Targets{Problems: port.Refusal}}}
+	}
+	return cmp.Or(r[keyOf(port.Service)][port.ID], &resolvedPort{ServicePort: port})
+}
+
+// origin returns the origin of the TargetGroups for p.
+func (p *resolvedPort) origin() string {
+	return hubname.OriginFor(graph.OriginService, keyOf(p.Service))
+}
+
+// resolution holds the targets of a ServicePort.
 type resolution struct {
 	// resolved is true once Targets is set, which happens after the model is built.
 	resolved bool
@@ -56,69 +65,77 @@ func (r resolution) sameForRoutes(other resolution) bool {
 // covers. If the result for a port has changed, it adds the port's routes to the pass, so that their hub Routes
 // and status follow. Ports that need no write go first, so that slow writes delay only their own routes.
 func (p *reconcilePass) resolvePorts(ctx context.Context) {
-	var known, others []task[*servicePort]
-	before := map[*servicePort]resolution{}
-	for key, used := range p.model.affectedServices() {
-		subject := reference{kindService, key}
-		for _, port := range used.ports {
-			previous := p.previousResolution(port)
+	var known, others []task[*resolvedPort]
+	before := map[*resolvedPort]resolution{}
+	for subject := range p.model.Affected {
+		if subject.Kind != graph.KindService {
+			continue
+		}
+		for port, previous := range p.resetPorts(subject.Key) {
 			before[port] = previous
-			port.resolution = resolution{}
 
 			switch {
-			case len(port.routes) == 0:
-			case time.Now().Before(previous.validUntil) && previous.serviceVersion == port.service.ResourceVersion:
+			case len(port.Routes) == 0:
+			case time.Now().Before(previous.validUntil) && previous.serviceVersion == port.Service.ResourceVersion:
 				port.resolution = previous
 				p.about(subject).outcome.requeue(time.Until(port.validUntil))
 			case previous.resolved && previous.validUntil.IsZero():
-				known = append(known, task[*servicePort]{subject, port})
+				known = append(known, task[*resolvedPort]{subject, port})
 			default:
-				others = append(others, task[*servicePort]{subject, port})
+				others = append(others, task[*resolvedPort]{subject, port})
 			}
 		}
 	}
-	p.previousServices = p.model.services
 	inParallel(ctx, p, append(known, others...), (*reconcilePass).resolvePort)
 
 	for port, previous := range before {
 		if port.sameForRoutes(previous) {
 			continue
 		}
-		for r := range port.routes {
-			p.model.affected.Insert(r.subject())
-			p.agenda.forget(r.subject())
+		for r := range port.Routes {
+			p.model.Affected.Insert(r.Ref())
+			p.agenda.forget(r.Ref())
 		}
 	}
 }
 
-// previousResolution returns the targets that the previous pass found for a Service port, even if the model has been
-// rebuilt since. resolvePorts compares them with the new ones to find the routes that need an update.
-func (p *reconcilePass) previousResolution(port *servicePort) resolution {
-	used := p.previousServices[keyOf(port.service)]
-	if used == nil || used.ports[port.id] == nil {
-		return resolution{}
+// resetPorts replaces the entries of a Service in p.ports with unresolved ones for the ports that routes refer to
+// now. It returns each of them with its previous targets.
+func (p *reconcilePass) resetPorts(service syncer.Key) map[*resolvedPort]resolution {
+	used := p.model.Services[service]
+	if used == nil {
+		delete(p.ports, service)
+		return nil
 	}
-	return used.ports[port.id].resolution
+
+	previous := map[*resolvedPort]resolution{}
+	byID := map[string]*resolvedPort{}
+	for id, port := range used.Ports {
+		byID[id] = &resolvedPort{ServicePort: port}
+		previous[byID[id]] = p.ports.of(port).resolution
+	}
+	p.ports[service] = byID
+	return previous
 }
 
 // resolvePort finds the targets for a Service port that routes refer to, and stores them in port. The resolver may
 // write a companion, which is an extra Service that provides a node port. After an error, port stays unresolved, and
 // the hub objects that use it wait unless they tighten access.
-func (p *reconcilePass) resolvePort(ctx context.Context, port *servicePort) {
+func (p *reconcilePass) resolvePort(ctx context.Context, port *resolvedPort) {
 	request := routing.Request{
-		Service:    port.service,
-		Port:       port.port,
+		Service:    port.Service,
+		Port:       port.Port,
 		TargetType: p.Defaults.TargetType(),
 		Origin:     port.origin(),
-		Groups:     p.model.hub.groupsOf(port.service),
+		Groups:     p.model.hubState.groupsOf(port.Service),
 		Suffix:     "gateway",
 		// Routes of several namespaces share a companion, so its owner is the Service.
-		Owner: metav1.OwnerReference{APIVersion: "v1", Kind: kindService, Name: port.service.Name, UID: port.service.UID},
+		Owner: metav1.OwnerReference{APIVersion: "v1", Kind: graph.KindService, Name: port.Service.Name, UID: port.Service.UID},
 	}
 
 	var targets routing.Targets
 	var err error
-	if isExternalName(port.service) {
+	if graph.IsExternalName(port.Service) {
 		targets, err = p.resolver.ResolveExternalName(ctx, request)
 	} else {
 		targets, err = p.resolver.Resolve(ctx, request)
@@ -132,27 +149,23 @@ func (p *reconcilePass) resolvePort(ctx context.Context, port *servicePort) {
 	port.resolved = true
 	if targets.Companion != "" && targets.RequeueAfter > 0 {
 		port.validUntil = time.Now().Add(targets.RequeueAfter)
-		port.serviceVersion = port.service.ResourceVersion
+		port.serviceVersion = port.Service.ResourceVersion
 	}
 	p.outcome.requeue(targets.RequeueAfter)
 }
 
 // groupsOf returns the TargetGroups of a Service, sorted by name.
 func (h *hubState) groupsOf(s *v1.Service) (groups []v1alpha1.TargetGroup) {
-	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](h, reference{kindService, keyOf(s)}) {
+	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](h, graph.ObjectRef{graph.KindService, keyOf(s)}) {
 		groups = append(groups, *group)
 	}
 	return groups
 }
 
 // routeBackend returns the backend for p, without a name. One that cannot be used selects no targets.
-func (p *servicePort) routeBackend() v1alpha1.RouteBackend {
+func (p *resolvedPort) routeBackend() v1alpha1.RouteBackend {
 	if p.Backend.Port == 0 {
-		return backendWithoutTargets(p.port.Port)
+		return routespec.WithoutTargets(p.Port.Port)
 	}
 	return p.Backend
-}
-
-func backendWithoutTargets(port int32) v1alpha1.RouteBackend {
-	return v1alpha1.RouteBackend{Selector: routing.NoTargets(), Port: port}
 }

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -28,7 +29,7 @@ type source struct {
 	retries  syncer.Retries[objectID]
 	// installed is nil while the kinds with a CRD are not all known and cached.
 	installed atomic.Pointer[installation]
-	// foreignPolicies is refreshed while hasGateways is true.
+	// ForeignPolicies is refreshed while hasGateways is true.
 	foreignPolicies atomic.Pointer[[]*foreignpolicy.Policy]
 	hasGateways     atomic.Bool
 	// references maps each reference that a model has read to the number of the last such model.
@@ -47,10 +48,9 @@ type source struct {
 	transitions   transitions
 	// waiting holds the Routes whose transitions wait for those of others.
 	waiting sets.Set[objectID]
-	// previousServices holds the Services of the previous pass's model.
-	previousServices map[syncer.Key]*usedService
+	ports   resolvedPorts
 	// unusedSince holds the time since which each certificate, TargetGroup or companion is unused, by subject.
-	unusedSince map[reference]map[types.UID]time.Time
+	unusedSince map[graph.ObjectRef]map[types.UID]time.Time
 	// statusWrittenAt holds the time of each Gateway's last status write.
 	statusWrittenAt map[types.UID]time.Time
 }
@@ -63,11 +63,12 @@ func NewSource(env *syncer.Env) syncer.Source {
 		Env:           env,
 		writer:        writer,
 		resolver:      routing.NewResolver(env, writer),
-		agenda:        agenda{followUps: map[reference]followUp{}},
+		agenda:        agenda{followUps: map[graph.ObjectRef]followUp{}},
 		postponements: postponements{},
 		transitions:   transitions{},
+		ports:         resolvedPorts{},
 		waiting:       sets.New[objectID](),
-		unusedSince:   map[reference]map[types.UID]time.Time{},
+		unusedSince:   map[graph.ObjectRef]map[types.UID]time.Time{},
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -97,17 +99,17 @@ func (p *reconcilePass) emitNewWarning(kind string, o client.Object, old []metav
 // gatewayClassUpdates returns Fairlead's GatewayClasses whose status must be written. The status says whether
 // the class is valid, whether the installed Gateway API version is supported, and which features are available.
 func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
-	for _, class := range m.classes {
+	for _, class := range m.Classes {
 		if class.Spec.ControllerName != v1alpha1.GatewayController {
 			continue
 		}
 		conditions := newConditionList(class, class.Status.Conditions)
-		refusal := unsupportedVersion(m.crds.Problems)
-		conditions.addTrueUnless(conditionAccepted, firstProblem(refusal, checkGatewayClass(class)))
+		refusal := graph.UnsupportedVersion(m.crds.Problems)
+		conditions.addTrueUnless(conditionAccepted, diagnostic.First(refusal, graph.CheckGatewayClass(class)))
 		conditions.addTrueUnless(string(gwv1.GatewayClassConditionStatusSupportedVersion),
-			firstProblem(refusal, unsupportedVersion(m.crds.Warnings)))
+			diagnostic.First(refusal, graph.UnsupportedVersion(m.crds.Warnings)))
 		next := gwv1.GatewayClassStatus{Conditions: conditions.merged()}
-		if refusal == nil && !m.crds.Prunes(kindClass, "status.supportedFeatures") {
+		if refusal == nil && !m.crds.Prunes(graph.KindGatewayClass, "status.supportedFeatures") {
 			next.SupportedFeatures = supportedFeatures(m.crds)
 		}
 		if !equality.Semantic.DeepEqual(class.Status, next) {
@@ -124,14 +126,14 @@ func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 func (p *reconcilePass) gatewayUpdates() (updates []statusUpdate) {
 	previous := p.statusWrittenAt
 	p.statusWrittenAt = map[types.UID]time.Time{}
-	for _, g := range p.model.gateways {
+	for _, g := range p.model.Gateways {
 		writtenAt := previous[g.GetUID()]
 		p.statusWrittenAt[g.GetUID()] = writtenAt
 		next := p.gatewayStatus(g)
-		if equality.Semantic.DeepEqual(*g.status, next) {
+		if equality.Semantic.DeepEqual(*g.Status, next) {
 			continue
 		}
-		if wait := countInterval - time.Since(writtenAt); wait > 0 && equalButForCounts(*g.status, next) {
+		if wait := countInterval - time.Since(writtenAt); wait > 0 && equalButForCounts(*g.Status, next) {
 			p.outcome.requeue(wait)
 			continue
 		}
@@ -155,8 +157,8 @@ func equalButForCounts(old, next gwv1.GatewayStatus) bool {
 // listenerSetUpdates returns copies of the ListenerSets whose status has changed, with the new status, for
 // writeStatus to write to the tenant cluster.
 func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
-	for _, g := range p.model.gateways {
-		for _, set := range g.listenerSets {
+	for _, g := range p.model.Gateways {
+		for _, set := range g.ListenerSets {
 			o := set.Object.(*gwv1.ListenerSet)
 			next := p.listenerSetStatus(set, o.Status)
 			if !equality.Semantic.DeepEqual(o.Status, next) {
@@ -172,7 +174,7 @@ func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
 // policyUpdates returns the BackendTLSPolicies whose status must be written. It checks only those that this
 // reconcile recomputed.
 func (m *model) policyUpdates() (updates []statusUpdate) {
-	for subject, p := range affectedAmong(m, m.policies) {
+	for subject, p := range affectedAmong(m, m.TLSPolicies) {
 		next := m.policyAncestors(p)
 		if !equality.Semantic.DeepEqual(p.Status.Ancestors, next) {
 			updated := p.DeepCopy()
@@ -186,17 +188,17 @@ func (m *model) policyUpdates() (updates []statusUpdate) {
 // routeUpdates returns copies of the routes whose status.parents is outdated, with the new status. It checks the
 // routes that this reconcile recomputed, and all attached TCPRoutes and UDPRoutes.
 func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
-	routes := affectedAmong(p.model, p.model.routes)
+	routes := affectedAmong(p.model, p.model.Routes)
 	for _, r := range p.model.layer4Routes() {
-		routes[r.subject()] = r
+		routes[r.Ref()] = r
 	}
 
 	for subject, r := range routes {
-		old := routeStatusOf(r.Object).Parents
+		old := graph.RouteStatusOf(r.Object).Parents
 		next := p.about(subject).routeParents(r, old)
 		if !equality.Semantic.DeepEqual(old, next) {
 			updated := r.DeepCopyObject().(client.Object)
-			routeStatusOf(updated).Parents = next
+			graph.RouteStatusOf(updated).Parents = next
 			updates = append(updates, statusUpdate{subject, updated})
 		}
 	}
@@ -207,29 +209,37 @@ func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
 // reconcile. Other routes are checked only if a change affects them. That is not enough for these:
 // only the oldest route of a listener gets its traffic, and their backends are part of the Gateway's
 // LoadBalancer, which every reconcile recomputes.
-func (m *model) layer4Routes() (routes []*route) {
-	for _, p := range m.parents {
-		for _, l := range p.listeners {
-			if l.isLayer4() {
-				routes = append(routes, l.routes...)
+func (m *model) layer4Routes() (routes []*graph.Route) {
+	for _, p := range m.Parents {
+		for _, l := range p.Listeners {
+			if l.IsLayer4() {
+				routes = append(routes, l.Routes...)
 			}
 		}
 	}
 	return routes
 }
 
-// routeStatusOf returns a pointer to the status that all Gateway API route kinds share, through which callers
-// read or change it. It panics if route is not a route.
-func routeStatusOf(route client.Object) *gwv1.RouteStatus {
-	switch r := route.(type) {
-	case *gwv1.HTTPRoute:
-		return &r.Status.RouteStatus
-	case *gwv1.GRPCRoute:
-		return &r.Status.RouteStatus
-	case *gwv1.TLSRoute:
-		return &r.Status.RouteStatus
-	case *gwv1.TCPRoute:
-		return &r.Status.RouteStatus
+// reportIgnored adds a condition and emits an event, unless nothing is ignored.
+func (p *reconcilePass) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored graph.IgnoredSettings) {
+	if len(ignored) == 0 {
+		return
 	}
-	return &route.(*gwv1.UDPRoute).Status.RouteStatus
+
+	var messages []string
+	for _, problem := range ignored {
+		messages = append(messages, problem.Message)
+	}
+	warning := &diagnostic.Problem{Reason: ignored[0].Reason, Message: diagnostic.Clauses(messages, graph.MaxListedSettings)}
+	conditions.add(feedback.ConditionSettingsIgnored, metav1.ConditionTrue, warning.Reason, warning.Message)
+	p.emitNewWarning(kind, o, conditions.old, warning)
+}
+
+// reportUnreadableGrants emits events, because a ReferenceGrant has no status.
+func (p *reconcilePass) reportUnreadableGrants() {
+	for _, o := range affectedAmong(p.model, p.model.Configuration) {
+		if grant, ok := o.(*gwv1.ReferenceGrant); ok {
+			p.emitNewWarning(graph.KindReferenceGrant, grant, nil, graph.CheckGrantReadable(grant))
+		}
+	}
 }

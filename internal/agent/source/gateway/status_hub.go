@@ -9,21 +9,22 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
-func (p *reconcilePass) hubRouteProblem(id hubID) (problem, warning *diagnostic.Problem) {
-	current := findOwn(p.model.hub.routes, id)
+func (p *reconcilePass) hubRouteProblem(id graph.HubID) (problem, warning *diagnostic.Problem) {
+	current := graph.FindOwn(p.model.hubState.routes, id)
 	if problem := p.writeProblem(p.desired.routes[id], current); problem != nil {
 		return problem, nil
 	}
 	if problem := p.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
 		return problem, nil
 	}
-	return nil, firstProblem(degradation(current, current.Status.Conditions), dnsProblem(current))
+	return nil, diagnostic.First(degradation(current, current.Status.Conditions), dnsProblem(current))
 }
 
 // dnsProblem returns why the hub does not publish a hostname of a Route, or nil.
@@ -36,16 +37,16 @@ func dnsProblem(route *v1alpha1.Route) *diagnostic.Problem {
 }
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
-func (p *reconcilePass) loadBalancerProblem(g *gateway) (problem, warning *diagnostic.Problem) {
-	if problem := p.writeProblem(p.desired.loadBalancers[g.hubID()], g.current); problem != nil {
+func (p *reconcilePass) loadBalancerProblem(g *graph.Gateway) (problem, warning *diagnostic.Problem) {
+	if problem := p.writeProblem(p.desired.loadBalancers[g.HubID()], g.Current); problem != nil {
 		return problem, nil
 	}
 	for _, conditionType := range []string{clusterv1.ConditionReady, clusterv1.ConditionProgrammed} {
-		if problem := p.conditionProblem(g.current, g.current.Status.Conditions, conditionType); problem != nil {
+		if problem := p.conditionProblem(g.Current, g.Current.Status.Conditions, conditionType); problem != nil {
 			return problem, nil
 		}
 	}
-	return nil, degradation(g.current, g.current.Status.Conditions)
+	return nil, degradation(g.Current, g.Current.Status.Conditions)
 }
 
 // concernsAddress reports whether a LoadBalancer's warning, which may be nil, is about the address of the
@@ -67,7 +68,7 @@ func (p *reconcilePass) writeProblem(desired, current client.Object) *diagnostic
 		return nil
 	}
 	id := idOf(desired)
-	return firstProblem(p.retries.Problem(id), p.waitingProblem(id), waitingForHub())
+	return diagnostic.First(p.retries.Problem(id), p.waitingProblem(id), waitingForHub())
 }
 
 // conditionProblem converts a condition of a hub object to a problem for the status of a Gateway or route, or

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -11,9 +12,9 @@ import (
 
 // listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
 // the parent's own Programmed condition.
-func (p *reconcilePass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
+func (p *reconcilePass) listenerStatuses(of *graph.Parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
 	var problems []*diagnostic.Problem
-	for _, l := range of.listeners {
+	for _, l := range of.Listeners {
 		var oldConditions []metav1.Condition
 		if i := slices.IndexFunc(old, func(s gwv1.ListenerStatus) bool { return s.Name == l.Name }); i >= 0 {
 			oldConditions = old[i].Conditions
@@ -21,36 +22,36 @@ func (p *reconcilePass) listenerStatuses(of *parent, old []gwv1.ListenerStatus) 
 		problem := p.listenerProblem(l)
 		p.setListenerProblem(l, problem)
 		problems = append(problems, problem)
-		statuses = append(statuses, l.status(oldConditions, problem))
+		statuses = append(statuses, listenerStatus(l, oldConditions, problem))
 	}
 
 	// A parent is programmed once no listener is pending and at least one serves traffic.
-	if i := slices.IndexFunc(problems, isPending); i >= 0 {
+	if i := slices.IndexFunc(problems, graph.IsPending); i >= 0 {
 		return statuses, problems[i]
 	}
 	if slices.Contains(problems, nil) {
 		return statuses, nil
 	}
-	return statuses, firstProblem(problems...)
+	return statuses, diagnostic.First(problems...)
 }
 
 // setListenerProblem records why l does not serve traffic, and requests a pass for the routes whose status
 // may change as a result.
-func (p *reconcilePass) setListenerProblem(l *listener, problem *diagnostic.Problem) {
-	previous := l.notProgrammed
-	l.notProgrammed = problem
+func (p *reconcilePass) setListenerProblem(l *graph.Listener, problem *diagnostic.Problem) {
+	previous := p.model.listenerProblems[l]
+	p.model.listenerProblems[l] = problem
 	if ptr.Equal(previous, problem) {
 		return
 	}
 
 	// A programmed route stays so while the hub applies a change to its listener; see addProgrammed.
 	routine := isNilOrWaiting(previous) && isNilOrWaiting(problem)
-	for _, r := range l.routes {
-		if routine && !r.unsettled {
+	for _, r := range l.Routes {
+		if routine && !p.model.unsettledRoutes.Has(r.Ref()) {
 			continue
 		}
-		if !p.model.affected.Has(r.subject()) {
-			p.about(r.subject()).outcome.leaveToNextPass()
+		if !p.model.Affected.Has(r.Ref()) {
+			p.about(r.Ref()).outcome.leaveToNextPass()
 		}
 	}
 }
@@ -59,73 +60,73 @@ func isNilOrWaiting(problem *diagnostic.Problem) bool {
 	return problem == nil || *problem == *waitingForHub()
 }
 
-// status returns the status of l. notProgrammed is why it does not serve traffic, or nil.
-func (l *listener) status(old []metav1.Condition, notProgrammed *diagnostic.Problem) gwv1.ListenerStatus {
-	conditions := newConditionList(l.parent, old)
-	conditions.addTrueUnless(conditionAccepted, l.rejected)
+// listenerStatus returns the status of l. notProgrammed is why it does not serve traffic, or nil.
+func listenerStatus(l *graph.Listener, old []metav1.Condition, notProgrammed *diagnostic.Problem) gwv1.ListenerStatus {
+	conditions := newConditionList(l.Parent, old)
+	conditions.addTrueUnless(conditionAccepted, l.Rejected)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, nil)
-	conditions.addTrueUnless(conditionResolvedRefs, l.unresolved)
+	conditions.addTrueUnless(conditionResolvedRefs, l.Unresolved)
 	const conflicted = string(gwv1.ListenerConditionConflicted)
-	if l.conflict != nil {
-		conditions.add(conflicted, metav1.ConditionTrue, l.conflict.Reason, l.conflict.Message)
+	if l.Conflict != nil {
+		conditions.add(conflicted, metav1.ConditionTrue, l.Conflict.Reason, l.Conflict.Message)
 	} else {
 		conditions.add(conflicted, metav1.ConditionFalse, string(gwv1.ListenerReasonNoConflicts), "")
 	}
 
 	kinds := []gwv1.RouteGroupKind{}
-	for _, kind := range l.kinds {
+	for _, kind := range l.Kinds {
 		kinds = append(kinds, gwv1.RouteGroupKind{Group: new(gwv1.Group(gwv1.GroupName)), Kind: kind})
 	}
 	return gwv1.ListenerStatus{
 		Name:           l.Name,
 		SupportedKinds: kinds,
-		AttachedRoutes: int32(len(l.routes)),
+		AttachedRoutes: int32(len(l.Routes)),
 		Conditions:     conditions.merged(),
 	}
 }
 
 // listenerProblem returns why a listener does not serve traffic.
-func (p *reconcilePass) listenerProblem(l *listener) *diagnostic.Problem {
-	if l.conflict != nil {
-		return l.conflict
+func (p *reconcilePass) listenerProblem(l *graph.Listener) *diagnostic.Problem {
+	if l.Conflict != nil {
+		return l.Conflict
 	}
-	if problem := firstProblem(l.invalid, l.parent.rejected, l.closed); problem != nil {
-		return withReason(gwv1.ListenerReasonInvalid, problem)
+	if problem := diagnostic.First(l.Invalid, l.Parent.Rejected, l.Closed); problem != nil {
+		return graph.WithReason(gwv1.ListenerReasonInvalid, problem)
 	}
-	if current := l.parent.gateway.current; current != nil {
+	if current := l.Parent.Gateway.Current; current != nil {
 		for _, port := range current.Status.Ports {
-			if port.Error != "" && l.socket() == (socket{port.Protocol, port.Port}) {
-				return problemf(gwv1.ListenerReasonPortUnavailable, "%s", port.Message)
+			if port.Error != "" && l.Socket() == (graph.Socket{Protocol: port.Protocol, Port: port.Port}) {
+				return diagnostic.Problemf(gwv1.ListenerReasonPortUnavailable, "%s", port.Message)
 			}
 		}
 	}
-	return withReason(gwv1.ListenerReasonInvalid, p.listenerHubProblem(l))
+	return graph.WithReason(gwv1.ListenerReasonInvalid, p.listenerHubProblem(l))
 }
 
 // listenerHubProblem returns the first problem among the hub objects that a valid listener needs.
-func (p *reconcilePass) listenerHubProblem(l *listener) *diagnostic.Problem {
-	if problem, _ := p.loadBalancerProblem(l.parent.gateway); problem != nil {
+func (p *reconcilePass) listenerHubProblem(l *graph.Listener) *diagnostic.Problem {
+	if problem, _ := p.loadBalancerProblem(l.Parent.Gateway); problem != nil {
 		return problem
 	}
-	if l.isLayer4() {
+	if l.IsLayer4() {
 		return nil
 	}
-	for _, name := range l.declared.Certificates {
-		if problem := p.retries.Problem(idOf(p.model.certificates[name])); problem != nil {
+	for _, name := range l.Declared.Certificates {
+		if problem := p.retries.Problem(idOf(p.model.Certificates[name])); problem != nil {
 			return problem
 		}
 	}
-	problem, _ := p.hubRouteProblem(l.parent.hubID())
+	problem, _ := p.hubRouteProblem(l.Parent.HubID())
 	return problem
 }
 
 // listenerWarning returns what is degraded in the hub's Route for the listeners of a Gateway or ListenerSet, such as a
 // certificate that expires soon, or nil.
-func (p *reconcilePass) listenerWarning(of *parent) *diagnostic.Problem {
-	isServedByRoute := func(l *listener) bool { return l.notProgrammed == nil && !l.isLayer4() }
-	if !slices.ContainsFunc(of.listeners, isServedByRoute) {
+func (p *reconcilePass) listenerWarning(of *graph.Parent) *diagnostic.Problem {
+	isServedByRoute := func(l *graph.Listener) bool { return p.model.listenerProblems[l] == nil && !l.IsLayer4() }
+	if !slices.ContainsFunc(of.Listeners, isServedByRoute) {
 		return nil
 	}
-	_, warning := p.hubRouteProblem(of.hubID())
+	_, warning := p.hubRouteProblem(of.HubID())
 	return warning
 }

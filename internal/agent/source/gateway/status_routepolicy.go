@@ -7,6 +7,7 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	kubeconditions "fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,7 +16,7 @@ import (
 
 // routePolicyUpdates returns copies of the RoutePolicies whose status is outdated, with the new status.
 func (m *model) routePolicyUpdates() (updates []statusUpdate) {
-	for subject, p := range affectedAmong(m, m.routePolicies) {
+	for subject, p := range affectedAmong(m, m.RoutePolicies) {
 		next := m.routePolicyStatus(p)
 		if !equality.Semantic.DeepEqual(p.Status, next) {
 			updated := p.DeepCopy()
@@ -28,7 +29,7 @@ func (m *model) routePolicyUpdates() (updates []statusUpdate) {
 
 // routePolicyStatus repeats the first problem of an ancestor at the top level, for GitOps tools. A policy is
 // never Stalled, because the reason Invalid also covers a Secret that does not exist yet.
-func (m *model) routePolicyStatus(p *routePolicy) policyv1.PolicyStatus {
+func (m *model) routePolicyStatus(p *graph.RoutePolicy) policyv1.PolicyStatus {
 	ancestors := m.routePolicyAncestors(p)
 
 	health := newConditionList(p, p.Status.Conditions)
@@ -44,25 +45,25 @@ func (m *model) routePolicyStatus(p *routePolicy) policyv1.PolicyStatus {
 
 // routePolicyAncestors returns a policy's status.ancestors. The entries with a problem come first, so that
 // neither maxAncestors nor the columns of kubectl hide them.
-func (m *model) routePolicyAncestors(p *routePolicy) []policyv1.PolicyAncestorStatus {
+func (m *model) routePolicyAncestors(p *graph.RoutePolicy) []policyv1.PolicyAncestorStatus {
 	var failing, accepted []policyv1.PolicyAncestorStatus
-	var missing []reference
+	var missing []graph.ObjectRef
 	for _, ref := range p.Spec.TargetRefs {
-		target := p.targetOf(ref)
-		if p.servedTargets.Has(target) || slices.Contains(missing, target) {
+		target := p.TargetOf(ref)
+		if p.ServedTargets.Has(target) || slices.Contains(missing, target) {
 			continue
 		}
 		missing = append(missing, target)
-		failing = append(failing, p.ancestorStatus(target, problemf(gwv1.PolicyReasonTargetNotFound,
-			"%s %s does not exist, or Fairlead does not serve it; create it, or correct spec.targetRefs", target.kind, target.key)))
+		failing = append(failing, ancestorStatus(p, target, diagnostic.Problemf(gwv1.PolicyReasonTargetNotFound,
+			"%s %s does not exist, or Fairlead does not serve it; create it, or correct spec.targetRefs", target.Kind, target.Key)))
 	}
 
-	for _, g := range m.gateways {
-		if !p.isUsedBy(g) {
+	for _, g := range m.Gateways {
+		if !p.IsUsedBy(g) {
 			continue
 		}
-		problem := p.problemOn(g)
-		entry := p.ancestorStatus(reference{kindGateway, keyOf(g)}, problem)
+		problem := p.ProblemOn(g)
+		entry := ancestorStatus(p, graph.ObjectRef{graph.KindGateway, keyOf(g)}, problem)
 		if problem != nil {
 			failing = append(failing, entry)
 		} else {
@@ -76,8 +77,8 @@ func (m *model) routePolicyAncestors(p *routePolicy) []policyv1.PolicyAncestorSt
 
 // ancestorStatus returns one entry of a RoutePolicy's status.ancestors, which says whether the policy is
 // accepted there. The ancestor is a Gateway that uses the policy, or a target that was not found.
-func (p *routePolicy) ancestorStatus(ancestor reference, problem *diagnostic.Problem) policyv1.PolicyAncestorStatus {
-	ref := policyv1.AncestorReference{Group: gwv1.GroupName, Kind: ancestor.kind, Namespace: ancestor.key.Namespace, Name: ancestor.key.Name}
+func ancestorStatus(p *graph.RoutePolicy, ancestor graph.ObjectRef, problem *diagnostic.Problem) policyv1.PolicyAncestorStatus {
+	ref := policyv1.AncestorReference{Group: gwv1.GroupName, Kind: ancestor.Kind, Namespace: ancestor.Key.Namespace, Name: ancestor.Key.Name}
 	var old []metav1.Condition
 	for _, entry := range p.Status.Ancestors {
 		if entry.AncestorRef == ref {

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,7 +30,7 @@ const passKey = "all"
 func (s *source) requestPass() { s.trigger.Enqueue(syncer.Key{Name: passKey}) }
 
 // requestPassFor requests a pass that reads an object of the tenant cluster again.
-func (s *source) requestPassFor(ref reference) {
+func (s *source) requestPassFor(ref graph.ObjectRef) {
 	s.inbox.add(func(changed *changeSet) { changed.tenant.Insert(ref) })
 	s.requestPass()
 }
@@ -50,7 +51,7 @@ func (s *source) requestRebuild() {
 
 // changeSet names the objects that have changed since the start of the last pass.
 type changeSet struct {
-	tenant  sets.Set[reference]
+	tenant  sets.Set[graph.ObjectRef]
 	hub     sets.Set[objectID]
 	rebuild bool
 }
@@ -65,7 +66,7 @@ func (i *inbox) add(edit func(*changeSet)) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.changed.tenant == nil {
-		i.changed = changeSet{tenant: sets.New[reference](), hub: sets.New[objectID]()}
+		i.changed = changeSet{tenant: sets.New[graph.ObjectRef](), hub: sets.New[objectID]()}
 	}
 	edit(&i.changed)
 }
@@ -119,7 +120,7 @@ func (s *source) watches() []syncer.Watch {
 			return nil
 		}),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Secret]) []syncer.Key {
-			s.requestPassIfReferenced(reference{kindSecret, keyOf(e.Object)})
+			s.requestPassIfReferenced(graph.ObjectRef{graph.KindSecret, keyOf(e.Object)})
 			return nil
 		}),
 		watchHub[*clusterv1.LoadBalancer](s),
@@ -142,14 +143,14 @@ func watchHub[T syncer.Object](s *source) syncer.Watch {
 }
 
 // requestPassIfReferenced requests a pass if the model has read an object.
-func (s *source) requestPassIfReferenced(ref reference) {
+func (s *source) requestPassIfReferenced(ref graph.ObjectRef) {
 	if _, referenced := s.references.Load(ref); referenced {
 		s.requestPassFor(ref)
 	}
 }
 
 func (s *source) requestPassForService(o *v1.Service) {
-	s.requestPassIfReferenced(reference{kindService, keyOf(o)})
+	s.requestPassIfReferenced(graph.ObjectRef{graph.KindService, keyOf(o)})
 	if isCompanion(o) {
 		s.requestPassFor(originalOf(o)) // Without a reference, the companion must be deleted.
 	} else {
@@ -160,14 +161,14 @@ func (s *source) requestPassForService(o *v1.Service) {
 // requestPassForSlice requests a pass if the model has read a Service that depends on slice.
 func (s *source) requestPassForSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) {
 	for _, name := range routing.ServicesOfSlice(ctx, s.Env.Tenant, slice) {
-		s.requestPassIfReferenced(reference{kindService, syncer.Key{Namespace: slice.Namespace, Name: name}})
+		s.requestPassIfReferenced(graph.ObjectRef{graph.KindService, syncer.Key{Namespace: slice.Namespace, Name: name}})
 	}
 }
 
 // originalOf returns the Service that a companion or a Service stands for.
-func originalOf(o client.Object) reference {
+func originalOf(o client.Object) graph.ObjectRef {
 	name := cmp.Or(o.GetLabels()[routing.LabelBackend], o.GetName())
-	return reference{kindService, syncer.Key{Namespace: o.GetNamespace(), Name: name}}
+	return graph.ObjectRef{graph.KindService, syncer.Key{Namespace: o.GetNamespace(), Name: name}}
 }
 
 // TrimConfigMap is a cache transform that keeps only the CA certificates of a ConfigMap.
@@ -178,6 +179,6 @@ func TrimConfigMap(o any) (any, error) {
 	}
 	return &v1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name, UID: c.UID, ResourceVersion: c.ResourceVersion},
-		Data:       map[string]string{caKey: c.Data[caKey]},
+		Data:       map[string]string{graph.CAKey: c.Data[graph.CAKey]},
 	}, nil
 }

@@ -81,3 +81,11 @@ func findBackend(spec *v1alpha1.RouteSpec, name string) (_ v1alpha1.RouteBackend
 func AvoidsBusyPods(balancing *v1alpha1.Balancing) bool {
 	return balancing != nil && (balancing.Algorithm != v1alpha1.BalancingRoundRobin || balancing.SlowStart != nil)
 }
+
+// NoTargets returns a selector that matches no TargetGroup.
+func NoTargets() map[string]string { return map[string]string{v1alpha1.LabelPods: "none"} }
+
+// WithoutTargets returns a backend without a name whose requests get status 503.
+func WithoutTargets(port int32) v1alpha1.RouteBackend {
+	return v1alpha1.RouteBackend{Selector: NoTargets(), Port: port}
+}

@@ -1,0 +1,57 @@
+package gatewaygraph
+
+import (
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// secretConverter returns the copy of a Secret for the hub. Its argument is nil if the Secret does not exist.
+type secretConverter func(*v1.Secret) (*v1alpha1.RouteCertificate, error)
+
+// SecretUse records a conversion, so that it can be repeated when the Secret changes.
+type SecretUse struct {
+	convert secretConverter
+	// Name is that of the copy, or "" if the Secret is unusable.
+	Name string
+}
+
+// copySecret adds a copy of a Secret to the graph. The hub gets it only after a call of useCertificate.
+// The error completes a sentence about the Secret.
+func (m *Graph) copySecret(key types.NamespacedName, convert secretConverter) error {
+	if m.Input.assumes(ObjectRef{KindSecret, key}) {
+		return nil
+	}
+	if err := m.Input.SecretNamespaces.Check(key.Namespace); err != nil {
+		return err
+	}
+
+	copied, err := convert(m.readSecret(key))
+	if err != nil {
+		m.Secrets[key] = append(m.Secrets[key], SecretUse{convert: convert})
+		return err
+	}
+	m.Secrets[key] = append(m.Secrets[key], SecretUse{convert: convert, Name: copied.Name})
+	m.Certificates[copied.Name] = copied
+	return nil
+}
+
+// readSecret returns nil if the Secret does not exist.
+func (m *Graph) readSecret(key types.NamespacedName) *v1.Secret {
+	secret := &v1.Secret{}
+	if !m.Input.Get(ObjectRef{KindSecret, key}, secret) {
+		return nil
+	}
+	return secret
+}
+
+// useCertificate records that the hub needs the copy of a Secret. r is nil if the user is a Gateway.
+func (m *Graph) useCertificate(r *Route, name string) {
+	m.CertificateUsers[name]++
+	r.onRemoval(func() {
+		m.CertificateUsers[name]--
+		if m.CertificateUsers[name] == 0 {
+			delete(m.CertificateUsers, name)
+		}
+	})
+}
