@@ -187,7 +187,6 @@ linters:
             - fairlead.dev/fairlead/internal/tunnel$
             - fairlead.dev/fairlead/internal/tunnel/aliastable
             - fairlead.dev/fairlead/internal/tunnel/connectorstate
-            - fairlead.dev/fairlead/internal/agent
             - fairlead.dev/fairlead/internal/install
           deny:
             - pkg: fairlead.dev/fairlead/internal
@@ -215,7 +214,6 @@ linters:
             - fairlead.dev/fairlead/internal/model
             - fairlead.dev/fairlead/internal/kube
             - fairlead.dev/fairlead/internal/telemetry
-            - fairlead.dev/fairlead/internal/agent
             - fairlead.dev/fairlead/internal/install
             - fairlead.dev/fairlead/internal/cli
           deny:

@@ -184,13 +184,13 @@ long:
   needs: [kube]
   packages: [internal/agent]
   tests: NoisyNeighbor
-  covers: [internal/agent/tunnel/aliases, internal/agent/syncer, internal/agent/source/gateway]
+  covers: [internal/agent/tunnel/aliases, internal/agent/syncer, internal/agent/source/gateway, internal/model/source/gatewaygraph]
 - name: gateway-versions
   about: The agent with older and newer Gateway API CRDs, undecodable objects and failing watches
   sharesMachine: true
   needs: [kube]
   packages: [internal/agent]
-  covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/kube/gatewayapi]
+  covers: [internal/kube/watchhealth, internal/agent/source/gateway, internal/model/source/gatewaygraph, internal/kube/gatewayapi]
 - name: demo
   about: The demo's keys and tour, large Services, noisy tenants, migration and hosted control planes
   needs: [build, kube, nft, envoy]
@@ -323,7 +323,7 @@ long:
   sharesMachine: true
   needs: [cluster-images, conntrack, curl]
   packages: [test/real/cluster]
-  covers: [internal/agent/source/service, internal/agent/source/node, internal/dataplane/layer4/hybrid, internal/dataplane/proxyproto,
+  covers: [internal/agent/source/service, internal/model/source/servicespec, internal/agent/source/node, internal/dataplane/layer4/hybrid, internal/dataplane/proxyproto,
     internal/proxy/resolve, internal/cli, internal/model/diagnostic]
 - name: ingress
   about: oauth2-proxy, the migration of a whole cluster, protected ports and tenants' traffic metrics
@@ -339,7 +339,8 @@ long:
   needs: [cluster-images, conformance-suite]
   packages: [test/real/cluster]
   tests: ^TestConformance$
-  covers: &gateway [internal/agent/source/gateway, internal/agent/routing, internal/kube/gatewayapi, hack/thirdparty/conformance]
+  covers: &gateway [internal/agent/source/gateway, internal/model/source/gatewaygraph, internal/agent/routing,
+    internal/model/source/secretcopy, internal/kube/gatewayapi, hack/thirdparty/conformance]
 - name: conformance-experimental
   about: The same suite on the experimental channel
   sharesMachine: true
@@ -354,7 +355,7 @@ long:
   needs: [cluster-images, services-suite, dnsmasq]
   packages: [test/real/cluster]
   tests: UpstreamLoadBalancers
-  covers: [internal/agent/source/service, internal/proxy/health, hack/thirdparty/services]
+  covers: [internal/agent/source/service, internal/model/source/servicespec, internal/proxy/health, hack/thirdparty/services]
 - name: cilium
   about: Cilium, with and without kube-proxy
   needs: [cluster-images, cilium, curl]

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -30,7 +30,7 @@ func TestCleanupWithoutHub(t *testing.T) {
 	if s, err := w.get(t.Context(), "goes"); err != nil || !serviceclaim.HasSharedFinalizer(s) {
 		t.Fatalf("Service lost its finalizer before cleanup: %v", err)
 	}
-	left, err := service.Cleanup(t.Context(), w.tenant.api, w.filter, w.log)
+	left, err := leftovers.RemoveFromServices(t.Context(), w.tenant.api, w.filter, w.log)
 	if err != nil || left != 2 {
 		t.Errorf("cleaned %d Services (error %v), want 2", left, err)
 	}
@@ -65,7 +65,7 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 	w.stop()
 	own := w.filter
 	for _, want := range []int{1, 0} {
-		if left, err := service.Cleanup(t.Context(), w.tenant.api, own, w.log); err != nil || left != want {
+		if left, err := leftovers.RemoveFromServices(t.Context(), w.tenant.api, own, w.log); err != nil || left != want {
 			t.Errorf("cleaned %d Services (error %v), want %d", left, err, want)
 		}
 		for _, name := range []string{"asks", "quiet", "goes"} {
@@ -73,7 +73,7 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 		}
 	}
 	w.patch("goes", `{"metadata":{"finalizers":null}}`)
-	if left, err := service.Cleanup(t.Context(), w.tenant.api, serviceclaim.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
+	if left, err := leftovers.RemoveFromServices(t.Context(), w.tenant.api, serviceclaim.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
 		t.Errorf("cleaned %d non-terminating Services (error %v), want 0", left, err)
 	}
 	for _, name := range []string{"asks", "quiet"} {
@@ -85,7 +85,7 @@ func TestCleanupKeepsCloudFields(t *testing.T) {
 func TestAdoptedAddressOutlivesAgent(t *testing.T) {
 	for name, release := range map[string]func(*testEnv){
 		"cleanup": func(w *testEnv) {
-			_, err := service.Cleanup(w.Context(), w.tenant.api, w.filter, w.log)
+			_, err := leftovers.RemoveFromServices(w.Context(), w.tenant.api, w.filter, w.log)
 			w.must(err)
 		},
 		"restart": func(w *testEnv) {

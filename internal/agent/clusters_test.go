@@ -16,9 +16,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
@@ -331,7 +331,7 @@ func (w *testEnv) resetTenantCluster() {
 		w.tenant.purge(ctx, &v1.ServiceList{}, w.namespace),
 		w.tenant.purge(ctx, &discoveryv1.EndpointSliceList{}, w.namespace),
 		w.tenant.purge(ctx, &v1.PodList{}, metav1.NamespaceAll),
-		directprobe.Remove(ctx, w.tenant.api),
+		leftovers.RemoveProbeService(ctx, w.tenant.api),
 		w.tenant.purge(ctx, &discoveryv1.EndpointSliceList{}, v1alpha1.SystemNamespace),
 		w.tenant.purge(ctx, &coordinationv1.LeaseList{}, v1alpha1.SystemNamespace),
 		w.tenant.purge(ctx, &eventsv1.EventList{}, metav1.NamespaceDefault),

@@ -8,7 +8,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -95,7 +94,7 @@ func TestCompanionDoesNotForwardToForeignEndpoints(t *testing.T) {
 	w.waitFor(w.hub, route, "a backend", func() bool { return len(route.Spec.Backends) == 1 })
 
 	companions := &v1.ServiceList{}
-	w.must(w.tenant.api.List(t.Context(), companions, client.InNamespace(w.namespace), client.HasLabels{routing.LabelBackend}))
+	w.must(w.tenant.api.List(t.Context(), companions, client.InNamespace(w.namespace), client.HasLabels{v1alpha1.LabelCompanionOf}))
 	if len(companions.Items) != 1 {
 		t.Fatalf("got %d companions, want 1", len(companions.Items))
 	}

@@ -8,7 +8,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
@@ -78,8 +77,8 @@ func TestLocalServiceIsForwardedDirectly(t *testing.T) {
 	w.eventually("the probe Service", func(ctx context.Context) error {
 		probe, slice := &v1.Service{}, &discoveryv1.EndpointSlice{}
 		if err := errors.Join(
-			w.tenant.api.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: directprobe.Name}, probe),
-			w.tenant.api.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: directprobe.Name + "-ipv4-0"}, slice),
+			w.tenant.api.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DirectProbeService}, probe),
+			w.tenant.api.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DirectProbeService + "-ipv4-0"}, slice),
 		); err != nil {
 			return err
 		}

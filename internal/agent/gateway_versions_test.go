@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	gatewaysource "fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -206,7 +206,7 @@ func TestOldestGatewayAPI(t *testing.T) {
 	}
 	cluster, err := install.Connect(t.Context(), w.tenant.RESTConfig())
 	w.must(err)
-	w.eventually("the cleanup", func(ctx context.Context) error { return gatewaysource.Cleanup(ctx, cluster, w.log) })
+	w.eventually("the cleanup", func(ctx context.Context) error { return leftovers.RemoveFromGateways(ctx, cluster, w.log) })
 	if got := parents(); len(got) > 0 {
 		t.Errorf("got the parents %+v after the cleanup, want none", got)
 	}

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -192,7 +192,7 @@ func TestIngressKeepsAddressOfOtherController(t *testing.T) {
 	w.must(w.tenant.api.Patch(ctx, moved, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"ingressClassName":"other"}}`))))
 	w.waitFor(w.tenant, moved, "the release", func() bool { return len(moved.Finalizers) == 0 })
 	w.stop()
-	w.must(ingress.Cleanup(ctx, w.tenant.api, w.log))
+	w.must(leftovers.RemoveFromIngresses(ctx, w.tenant.api, w.log))
 	w.waitFor(w.tenant, cleaned, "the cleanup", func() bool { return len(cleaned.Finalizers) == 0 })
 
 	for _, ing := range []*networkingv1.Ingress{moved, cleaned} {
@@ -254,7 +254,7 @@ func TestIngressLifecycle(t *testing.T) {
 	companion := &v1.Service{}
 	w.eventually("a copy of the EndpointSlice", func(ctx context.Context) error {
 		list := &discoveryv1.EndpointSliceList{}
-		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace), client.HasLabels{routing.LabelBackend}); err != nil || len(list.Items) != 1 || list.Items[0].Endpoints[0].Addresses[0] != "10.1.0.2" {
+		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace), client.HasLabels{v1alpha1.LabelCompanionOf}); err != nil || len(list.Items) != 1 || list.Items[0].Endpoints[0].Addresses[0] != "10.1.0.2" {
 			return fmt.Errorf("got %+v, error %v", list.Items, err)
 		}
 		companion.ObjectMeta = local(list.Items[0].Labels[discoveryv1.LabelServiceName])
@@ -326,7 +326,7 @@ func TestIngressLifecycle(t *testing.T) {
 	last, _ := w.createIngress("last", "web")
 	w.waitFor(w.tenant, last, "the finalizer", func() bool { return len(last.Finalizers) == 1 })
 	w.stop()
-	w.must(errors.Join(w.tenant.api.Delete(ctx, last), ingress.Cleanup(ctx, w.tenant.api, w.log)))
+	w.must(errors.Join(w.tenant.api.Delete(ctx, last), leftovers.RemoveFromIngresses(ctx, w.tenant.api, w.log)))
 	w.waitForGone(w.tenant, last)
 }
 

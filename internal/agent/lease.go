@@ -287,7 +287,7 @@ func (c *Registrar) renewLease(ctx context.Context, content leaseContent, timeou
 		WithHolderIdentity(c.instance).
 		WithLeaseDurationSeconds(int32(tenancy.AgentLeaseDuration / time.Second)).
 		WithRenewTime(now))
-	if err := c.hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager), client.ForceOwnership); err != nil {
+	if err := c.hub.Apply(ctx, a, client.FieldOwner(v1alpha1.AgentFieldManager), client.ForceOwnership); err != nil {
 		return metav1.MicroTime{}, fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return now, nil
@@ -319,7 +319,7 @@ func recordRejectedCluster(ctx context.Context, hub client.Client, namespace, cl
 	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(map[string]string{
 		v1alpha1.AnnotationRejectedCluster: clusterUID + " " + time.Now().UTC().Format(time.RFC3339),
 	})
-	if err := hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager+"-refused"), client.ForceOwnership); err != nil {
+	if err := hub.Apply(ctx, a, client.FieldOwner(v1alpha1.AgentFieldManager+"-refused"), client.ForceOwnership); err != nil {
 		return fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	gatewaysource "fairlead.dev/fairlead/internal/agent/source/gateway"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -118,6 +118,6 @@ func TestUndecodableObjects(t *testing.T) {
 	w.stop()
 	cluster, err := install.Connect(t.Context(), w.tenant.RESTConfig())
 	w.must(err)
-	w.eventually("the cleanup", func(ctx context.Context) error { return gatewaysource.Cleanup(ctx, cluster, w.log) })
+	w.eventually("the cleanup", func(ctx context.Context) error { return leftovers.RemoveFromGateways(ctx, cluster, w.log) })
 	w.start()
 }

@@ -10,12 +10,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
-	"fairlead.dev/fairlead/internal/agent/source/directprobe"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/gatewayapi"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -256,11 +253,11 @@ func CleanupAgent(ctx context.Context, o AgentOptions, retries apiretry.Command)
 // Services, after the Tenant was permanently deleted. It does not contact the hub. It continues after an error,
 // and is safe to retry.
 func cleanupTenant(ctx context.Context, tenant client.Client, o AgentOptions) error {
-	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
+	cleaned, err := leftovers.RemoveFromServices(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("cleaned up Services", "services", cleaned)
-	ingressErr := ingress.Cleanup(ctx, tenant, o.Logger)
-	gatewayErr := gateway.Cleanup(ctx, tenant, o.Logger)
-	probeErr := directprobe.Remove(ctx, tenant)
+	ingressErr := leftovers.RemoveFromIngresses(ctx, tenant, o.Logger)
+	gatewayErr := leftovers.RemoveFromGateways(ctx, tenant, o.Logger)
+	probeErr := leftovers.RemoveProbeService(ctx, tenant)
 	if err := errors.Join(err, ingressErr, gatewayErr, probeErr); err != nil {
 		return fmt.Errorf("failed to clean up some objects; run the command again: %w", err)
 	}

@@ -14,11 +14,9 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/source/directprobe"
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/model/tenancy"
@@ -218,9 +216,9 @@ func isServed(o client.Object) bool {
 		return false
 	}
 	if ing, ok := o.(*networkingv1.Ingress); ok {
-		return ingress.ShowsOwnAddresses(ing)
+		return ingresspatch.ShowsOwnAddresses(ing)
 	}
-	return !service.IsUnserved(o.(*corev1.Service))
+	return !serviceclaim.IsUnserved(o.(*corev1.Service))
 }
 
 // servedGateways describes the Gateways of the agent's GatewayClasses that have an address. They are still in
@@ -258,13 +256,13 @@ func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 
 	log := slog.New(slog.DiscardHandler)
 	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
-		if _, err := service.Cleanup(ctx, cluster, serviceclaim.Filter{}, log); err != nil {
+		if _, err := leftovers.RemoveFromServices(ctx, cluster, serviceclaim.Filter{}, log); err != nil {
 			return err
 		}
-		if err := directprobe.Remove(ctx, cluster); err != nil {
+		if err := leftovers.RemoveProbeService(ctx, cluster); err != nil {
 			return err
 		}
-		return ingress.Cleanup(ctx, cluster, log)
+		return leftovers.RemoveFromIngresses(ctx, cluster, log)
 	})
 }
 
@@ -463,7 +461,7 @@ func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 		return err
 	}
 	// This is not part of StopAgent, because Helm's hooks may not write to Gateway API objects.
-	cleanUpGateways := func() error { return gateway.Cleanup(ctx, cluster, slog.New(slog.DiscardHandler)) }
+	cleanUpGateways := func() error { return leftovers.RemoveFromGateways(ctx, cluster, slog.New(slog.DiscardHandler)) }
 	if err := retry.RetryOnConflict(retry.DefaultRetry, cleanUpGateways); err != nil {
 		return err
 	}

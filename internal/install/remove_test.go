@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"github.com/google/go-cmp/cmp"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
@@ -65,7 +64,7 @@ func TestLeaveRemovesWhatJoinInstalled(t *testing.T) {
 		f.hubAPI.add(loadBalancerFor("staging", "Service/shop/web"))
 
 		companion := &corev1.Service{ObjectMeta: named("shop", "companion")}
-		companion.Labels = map[string]string{routing.LabelBackend: "web"}
+		companion.Labels = map[string]string{v1alpha1.LabelCompanionOf: "web"}
 		companion.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: "web", UID: "web-uid"}}
 		copied := &corev1.Service{ObjectMeta: named("shop", "copy-without-owner")}
 		copied.Labels = companion.Labels

@@ -13,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/connector"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/tunnel/connectors"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
@@ -301,7 +300,7 @@ func (h *Hub) suggestTunnel(ctx context.Context, name string) {
 // revoked token can publish keys for some more seconds.
 func (h *Hub) revokeConnectors(ctx context.Context, t *v1alpha1.Tenant) error {
 	withdraw := func() error {
-		return client.IgnoreNotFound(connectors.Publish(ctx, h, t, []v1alpha1.TunnelConnector{}))
+		return client.IgnoreNotFound(connectorstate.Publish(ctx, h, t, []v1alpha1.TunnelConnector{}))
 	}
 	if err := withdraw(); err != nil || !hasTunnel(t) {
 		return err

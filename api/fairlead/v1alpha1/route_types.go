@@ -9,6 +9,9 @@ import (
 // namespace replaces it for that Tenant, whose agent cannot read it.
 const DefaultCertificateSecret = "fairlead-default-certificate"
 
+// IngressController is the spec.controller of the IngressClasses that agents serve.
+const IngressController = "fairlead.dev/ingress"
+
 // GatewayController is the spec.controllerName of the GatewayClasses that agents serve.
 const GatewayController = "fairlead.dev/gateway"
 

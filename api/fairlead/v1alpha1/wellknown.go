@@ -223,6 +223,17 @@ const FinalizerInUse = "fairlead.dev/in-use"
 // AgentLease is the name of an agent's Lease in its Tenant's namespace.
 const AgentLease = "fairlead-agent"
 
+// AgentFieldManager is the field manager of an agent's writes.
+const AgentFieldManager = "fairlead-agent"
+
+// DirectProbeService is the name of the Service in a tenant's system namespace with which proxies test
+// direct forwarding.
+const DirectProbeService = "fairlead-direct-probe"
+
+// LabelCompanionOf marks a NodePort Service that an agent creates for a backend, and its EndpointSlices.
+// The value is the name of the Service that it stands in for.
+const LabelCompanionOf = "fairlead.dev/ingress-backend"
+
 // ManagerLease is the name of the Lease in the system namespace that the leading manager holds.
 const ManagerLease = "fairlead-manager"
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
@@ -18,11 +19,7 @@ import (
 )
 
 const (
-	// LabelBackend marks a companion Service and its EndpointSlices. The value is the name of the
-	// Service that it stands in for.
-	LabelBackend = "fairlead.dev/ingress-backend"
-
-	fieldOwner = client.FieldOwner(syncer.FieldManager)
+	fieldOwner = client.FieldOwner(v1alpha1.AgentFieldManager)
 	// sliceManager is the managed-by label of the EndpointSlices that the agent copies.
 	sliceManager = "agent.fairlead.dev"
 )
@@ -41,7 +38,7 @@ func companionFor(s *v1.Service, port v1.ServicePort, suffix string) *v1.Service
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: s.Namespace,
 			Name:      hubname.Hashed(s.Name+"-"+suffix, port.Port, port.Protocol),
-			Labels:    map[string]string{LabelBackend: s.Name},
+			Labels:    map[string]string{v1alpha1.LabelCompanionOf: s.Name},
 		},
 		Spec: v1.ServiceSpec{
 			Type:                     v1.ServiceTypeNodePort,
@@ -87,11 +84,11 @@ func nodePort(s *v1.Service) int32 {
 	return s.Spec.Ports[0].NodePort
 }
 
-func isCompanion(s *v1.Service) bool { return s != nil && s.Labels[LabelBackend] != "" }
+func isCompanion(s *v1.Service) bool { return s != nil && s.Labels[v1alpha1.LabelCompanionOf] != "" }
 
 // isUnrelated reports whether an existing Service only shares its name with the companion want.
 func isUnrelated(existing, want *v1.Service) bool {
-	return existing != nil && existing.Labels[LabelBackend] != want.Labels[LabelBackend]
+	return existing != nil && existing.Labels[v1alpha1.LabelCompanionOf] != want.Labels[v1alpha1.LabelCompanionOf]
 }
 
 // applyCompanion creates or updates a companion, the NodePort Service that the agent creates for a backend, and

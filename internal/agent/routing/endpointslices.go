@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -16,14 +17,14 @@ import (
 
 // ServicesOfSlice returns the names of the Services whose Ingresses and routes must be reconciled when slice
 // changes: its own Service and, if the agent created that as a NodePort companion for another Service, that
-// one. The slice's LabelBackend counts only if its Service is gone, because the author of a slice chooses its
+// one. The slice's v1alpha1.LabelCompanionOf counts only if its Service is gone, because the author of a slice chooses its
 // labels.
 func ServicesOfSlice(ctx context.Context, tenant client.Reader, slice *discoveryv1.EndpointSlice) []string {
 	key := client.ObjectKey{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
-	original := slice.Labels[LabelBackend]
+	original := slice.Labels[v1alpha1.LabelCompanionOf]
 	own := &v1.Service{}
 	if err := tenant.Get(ctx, key, own); err == nil {
-		original = own.Labels[LabelBackend]
+		original = own.Labels[v1alpha1.LabelCompanionOf]
 	}
 
 	if original == "" {
@@ -80,7 +81,7 @@ func desiredSlices(companion *v1.Service, originals []discoveryv1.EndpointSlice)
 				Labels: map[string]string{
 					discoveryv1.LabelServiceName: companion.Name,
 					discoveryv1.LabelManagedBy:   sliceManager,
-					LabelBackend:                 companion.Labels[LabelBackend],
+					v1alpha1.LabelCompanionOf:    companion.Labels[v1alpha1.LabelCompanionOf],
 				},
 				OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: companion.Name, UID: companion.UID}},
 			},

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -173,7 +174,7 @@ func (c *ConflictClient) patch(ctx context.Context, obj client.Object, subresour
 func conflictMessage(t patchTarget, fields []metav1.ManagedFieldsEntry) string {
 	var managers []string
 	for _, f := range fields {
-		if f.Subresource == t.subresource && f.Manager != FieldManager && !slices.Contains(managers, f.Manager) {
+		if f.Subresource == t.subresource && f.Manager != v1alpha1.AgentFieldManager && !slices.Contains(managers, f.Manager) {
 			managers = append(managers, f.Manager)
 		}
 	}

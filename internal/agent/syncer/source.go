@@ -36,8 +36,6 @@ import (
 )
 
 const (
-	// FieldManager is the field manager of the agent's writes.
-	FieldManager = "fairlead-agent"
 	// ReconcileTimeout is the maximum duration of one reconcile. It allows for several slow requests in a row.
 	ReconcileTimeout = 30 * time.Second
 	// ReportDelay is how long a transient problem must last before the user sees it.

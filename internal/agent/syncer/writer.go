@@ -347,7 +347,7 @@ func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, 
 	u.SetLabels(c.Desired.GetLabels())
 	u.SetAnnotations(annotationsToApply(c.Current, c.Desired))
 	u.SetFinalizers(c.Desired.GetFinalizers())
-	return u, w.hub().Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
+	return u, w.hub().Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(v1alpha1.AgentFieldManager), client.ForceOwnership)
 }
 
 // createOrPatch writes a change with optimistic locking (Change.Locked), for example so that a former leader
@@ -358,7 +358,7 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	desired := clone(c.Desired)
 	if !exists(c.Current) {
 		desired.SetNamespace(w.env.Namespace)
-		return desired, w.hub().Create(ctx, desired, client.FieldOwner(FieldManager))
+		return desired, w.hub().Create(ctx, desired, client.FieldOwner(v1alpha1.AgentFieldManager))
 	}
 	next := clone(c.Current)
 	specOf(next).Set(specOf(desired))
@@ -366,7 +366,7 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	deleteOwnedAnnotations(next)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
-	return next, kube.PatchGenerated(ctx, w.hub(), c.Current, next, FieldManager)
+	return next, kube.PatchGenerated(ctx, w.hub(), c.Current, next, v1alpha1.AgentFieldManager)
 }
 
 // delete deletes objects from the hub, and skips those that are already terminating or gone. A UID
@@ -405,7 +405,7 @@ func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *str
 	if err != nil {
 		return fmt.Errorf("encoding a patch: %w", err)
 	}
-	err = w.hub().Patch(ctx, clone(obj), client.RawPatch(types.MergePatchType, patch), client.FieldOwner(FieldManager))
+	err = w.hub().Patch(ctx, clone(obj), client.RawPatch(types.MergePatchType, patch), client.FieldOwner(v1alpha1.AgentFieldManager))
 	return client.IgnoreNotFound(w.record("annotating", idOf(obj), err))
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
@@ -16,7 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-const ingressController = ingress.Controller
+const ingressController = v1alpha1.IngressController
 
 // exposed is a Service of type LoadBalancer, and what the agent would request for it.
 type exposed struct {

@@ -3,15 +3,20 @@
 package connectorstate
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // Name is the name of the connectors' Secret, StatefulSet and ServiceAccount.
@@ -88,4 +93,18 @@ func (s *State) Config(lane int) tunnel.ConnectorConfig {
 		config.Proxies = append(config.Proxies, proxy)
 	}
 	return config
+}
+
+// Publish replaces the public keys on the Lease of a Tenant's agent.
+func Publish(ctx context.Context, hub client.Writer, tenant *v1alpha1.Tenant, connectors []v1alpha1.TunnelConnector) error {
+	value, err := json.Marshal(connectors)
+	if err != nil {
+		return err
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationTunnelConnectors, value)
+	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: tenant.NamespaceName(), Name: v1alpha1.AgentLease}}
+	if err := hub.Patch(ctx, lease, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(v1alpha1.AgentFieldManager)); err != nil {
+		return fmt.Errorf("writing the connectors' keys to Lease %s: %w", v1alpha1.AgentLease, err)
+	}
+	return nil
 }

@@ -9,8 +9,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/source/directprobe"
 	"fairlead.dev/fairlead/internal/kube/credential"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
@@ -120,11 +118,11 @@ func testAgentForeignObjects(t *testing.T, h *hub, agent dryRun) {
 		o.SetAnnotations(map[string]string{"a": "b"})
 		h.Create(t, o)
 		for metadata, denial := range map[string]string{
-			`{"labels":{"` + routing.LabelBackend + `":"web"}}`: "labels",
-			`{"annotations":{"a":"c"}}`:                         "own annotations",
-			`{"annotations":null}`:                              "own annotations",
-			`{"finalizers":["example.com/keep"]}`:               "own finalizers",
-			`{"ownerReferences":[` + missingOwner + `]}`:        "owner references",
+			`{"labels":{"` + v1alpha1.LabelCompanionOf + `":"web"}}`: "labels",
+			`{"annotations":{"a":"c"}}`:                              "own annotations",
+			`{"annotations":null}`:                                   "own annotations",
+			`{"finalizers":["example.com/keep"]}`:                    "own finalizers",
+			`{"ownerReferences":[` + missingOwner + `]}`:             "owner references",
 		} {
 			agent.patch(o, `{"metadata":`+metadata+`}`, denial)
 			agent.patchStatus(o, `{"metadata":`+metadata+`}`, denial)
@@ -185,7 +183,7 @@ func testAgentClusterIPs(t *testing.T, h *hub, agent dryRun) {
 	kubetest.Must(t, h.API.Delete(t.Context(), deleted))
 
 	companion := serviceWithSpec(t, namespace, hubname.Hashed("web-ingress"), spec)
-	companion.SetLabels(map[string]string{routing.LabelBackend: "web"})
+	companion.SetLabels(map[string]string{v1alpha1.LabelCompanionOf: "web"})
 	agent.create(companion, "choose a ClusterIP")
 	agent.apply(companion, "choose a ClusterIP")
 
@@ -214,7 +212,7 @@ func testAgentCompanions(t *testing.T, h *hub, agent dryRun) {
 	namespace := h.namespace(t)
 	companion := func(name, spec string) client.Object {
 		s := serviceWithSpec(t, namespace, name, spec)
-		s.SetLabels(map[string]string{routing.LabelBackend: "web"})
+		s.SetLabels(map[string]string{v1alpha1.LabelCompanionOf: "web"})
 		return s
 	}
 	for _, prefix := range []string{"web-ingress", "web-gateway", "web-shared", strings.Repeat("a", 51) + "-ingress"} {
@@ -239,8 +237,8 @@ func testAgentCompanions(t *testing.T, h *hub, agent dryRun) {
 
 func testAgentProbe(t *testing.T, h *hub, agent dryRun) {
 	const spec = "type: LoadBalancer, allocateLoadBalancerNodePorts: false"
-	agent.create(serviceWithSpec(t, v1alpha1.SystemNamespace, directprobe.Name, spec), "probe Service")
-	probe := serviceWithSpec(t, v1alpha1.SystemNamespace, directprobe.Name, spec+", loadBalancerClass: probe.fairlead.dev/none")
+	agent.create(serviceWithSpec(t, v1alpha1.SystemNamespace, v1alpha1.DirectProbeService, spec), "probe Service")
+	probe := serviceWithSpec(t, v1alpha1.SystemNamespace, v1alpha1.DirectProbeService, spec+", loadBalancerClass: probe.fairlead.dev/none")
 	agent.create(probe, "")
 
 	createWithForeignMetadata(t, h, agent, probe)
@@ -265,8 +263,8 @@ func testAgentSlices(t *testing.T, h *hub, agent dryRun) {
 	agent.create(sliceOf(metav1.NamespaceDefault, "kubernetes"), denial)
 	agent.create(sliceOf(v1alpha1.SystemNamespace, "fairlead-manager-traffic"), denial)
 	agent.create(sliceOf(namespace, "nginx-ingress-controller"), denial)
-	agent.create(sliceOf(namespace, directprobe.Name), denial)
-	agent.create(sliceOf(v1alpha1.SystemNamespace, directprobe.Name), "")
+	agent.create(sliceOf(namespace, v1alpha1.DirectProbeService), denial)
+	agent.create(sliceOf(v1alpha1.SystemNamespace, v1alpha1.DirectProbeService), "")
 
 	companion := hubname.Hashed("web-ingress")
 	own, foreign := sliceOf(namespace, companion), sliceOf(namespace, "db")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -67,7 +67,7 @@ func TestQuickStart(t *testing.T) {
 		e.kubectl("create service nodeport fairlead-companion --tcp 80")
 		e.kubectl(`patch service fairlead-companion -p '{"metadata": {"labels": {%q: "hello"},
 			"ownerReferences": [{"apiVersion": "v1", "kind": "Service", "name": "kubernetes", "uid": %q}]}}'`,
-			routing.LabelBackend, e.kubectl("get service kubernetes -o jsonpath='{.metadata.uid}'"))
+			v1alpha1.LabelCompanionOf, e.kubectl("get service kubernetes -o jsonpath='{.metadata.uid}'"))
 	}
 	if strings.Contains(g.run("Uninstall"), "were kept") {
 		t.Error("Helm reports that it kept resources")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
@@ -17,7 +17,7 @@ import (
 // Nodes' subnet. The name of this file places the test before TestIngress.
 func TestNodePortBypassRemedies(t *testing.T) {
 	const (
-		companions = "services -l " + routing.LabelBackend + "=admin"
+		companions = "services -l " + v1alpha1.LabelCompanionOf + "=admin"
 		noResponse = "000"
 	)
 	hub, tenant := setup(t)

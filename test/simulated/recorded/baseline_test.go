@@ -16,7 +16,6 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/skew"
@@ -163,7 +162,7 @@ func (b *baselineCheck) translateExample(t *testing.T, text []byte) (written []r
 
 	class := &networkingv1.IngressClass{
 		ObjectMeta: metav1.ObjectMeta{Name: "fairlead"},
-		Spec:       networkingv1.IngressClassSpec{Controller: ingress.Controller},
+		Spec:       networkingv1.IngressClassSpec{Controller: v1alpha1.IngressController},
 	}
 	return append(written, syncIngresses(t, b.scheme, class.Name, append([]client.Object{class}, objects...))...)
 }

@@ -26,9 +26,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Name is the name of the Service in v1alpha1.SystemNamespace.
-const Name = "fairlead-direct-probe"
-
 const (
 	// linger is how long the Service outlives its last use. Proxies probe for ten more minutes, and
 	// would otherwise remember a failure.
@@ -40,7 +37,9 @@ const (
 	ensureInterval = 10 * time.Second
 )
 
-func key() syncer.Key { return syncer.Key{Namespace: v1alpha1.SystemNamespace, Name: Name} }
+func key() syncer.Key {
+	return syncer.Key{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DirectProbeService}
+}
 
 // Source implements syncer.Source and syncer.DirectProbe.
 type Source struct {
@@ -84,7 +83,7 @@ func (r *Source) Controllers() []syncer.Controller {
 			return enqueueIf(client.ObjectKeyFromObject(e.Object) == key())
 		}),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
-			return enqueueIf(e.Object.Namespace == key().Namespace && e.Object.Labels[discoveryv1.LabelServiceName] == Name)
+			return enqueueIf(e.Object.Namespace == key().Namespace && e.Object.Labels[discoveryv1.LabelServiceName] == v1alpha1.DirectProbeService)
 		}),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Node]) []syncer.Key {
 			return enqueueIf(e.Old == nil || !slices.Equal(e.Old.Status.Addresses, e.Object.Status.Addresses))
@@ -151,7 +150,7 @@ func (r *Source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.
 		}
 		result.RequeueAfter = linger - time.Since(r.needed)
 		if result.RequeueAfter <= 0 {
-			return reconcile.Result{}, r.record("deleting", "service", Remove(ctx, r.env.Tenant))
+			return reconcile.Result{}, r.record("deleting", "service", deleteService(ctx, r.env.Tenant))
 		}
 	}
 
@@ -160,8 +159,8 @@ func (r *Source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.
 	return result, r.err
 }
 
-// Remove deletes the Service, if it exists. Kubernetes then deletes its EndpointSlices.
-func Remove(ctx context.Context, tenant client.Client) error {
+// deleteService deletes the Service, if it exists. Kubernetes then deletes its EndpointSlices.
+func deleteService(ctx context.Context, tenant client.Client) error {
 	if err := client.IgnoreNotFound(tenant.Delete(ctx, newService())); err != nil {
 		return fmt.Errorf("deleting Service %s: %w", key(), err)
 	}
@@ -186,7 +185,7 @@ func (r *Source) sync(ctx context.Context) error {
 	next := s.DeepCopy()
 	next.Status.LoadBalancer.Ingress = ingress
 	patch := client.MergeFromWithOptions(s, client.MergeFromWithOptimisticLock{})
-	return r.record("writing", "status", r.env.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager)))
+	return r.record("writing", "status", r.env.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(v1alpha1.AgentFieldManager)))
 }
 
 // getOrCreate returns the Service with which proxies test direct forwarding, and creates it if necessary. It
@@ -199,7 +198,7 @@ func (r *Source) getOrCreate(ctx context.Context) (*v1.Service, error) {
 	}
 
 	s := newService()
-	err := r.env.Tenant.Create(ctx, s, client.FieldOwner(syncer.FieldManager))
+	err := r.env.Tenant.Create(ctx, s, client.FieldOwner(v1alpha1.AgentFieldManager))
 	r.env.Metrics.RecordWrite(syncer.Tenant, "service", err)
 	if err != nil {
 		return nil, fmt.Errorf("creating Service %s: %w", key(), err)
@@ -221,7 +220,7 @@ func (r *Source) syncSlices(ctx context.Context, s *v1.Service) error {
 	}
 
 	var errs []error
-	owner := client.FieldOwner(syncer.FieldManager)
+	owner := client.FieldOwner(v1alpha1.AgentFieldManager)
 	for _, want := range slicesOf(s, nodes.Items, r.env.KubeProxyPort) {
 		have := existing[client.ObjectKeyFromObject(want)]
 		delete(existing, client.ObjectKeyFromObject(want))

@@ -32,7 +32,7 @@ func newService() *v1.Service {
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: v1alpha1.SystemNamespace,
-			Name:      Name,
+			Name:      v1alpha1.DirectProbeService,
 			Annotations: map[string]string{
 				"kubernetes.io/description":                   "Lets Fairlead's proxies test direct forwarding. The agent deletes it when no Service needs it.",
 				"external-dns.kubernetes.io/controller":       "none",
@@ -61,7 +61,7 @@ func ingressOf(s *v1.Service) (ingress []v1.LoadBalancerIngress) {
 }
 
 func sliceLabels() map[string]string {
-	return map[string]string{discoveryv1.LabelServiceName: Name, discoveryv1.LabelManagedBy: manager}
+	return map[string]string{discoveryv1.LabelServiceName: v1alpha1.DirectProbeService, discoveryv1.LabelManagedBy: manager}
 }
 
 // slicesOf returns the EndpointSlices that make each Node its own endpoint of the probe Service s. A Node then

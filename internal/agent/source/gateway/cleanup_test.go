@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/agent/source/gateway"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -20,7 +20,7 @@ func TestCleanupClearsOnlyOwnStatus(t *testing.T) {
 		s.route.Status.Parents = append(s.route.Status.Parents, gwv1.RouteParentStatus{ControllerName: otherController})
 		f.must(f.tenant.Status().Update(f.Context(), s.route))
 
-		f.must(gateway.Cleanup(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
+		f.must(leftovers.RemoveFromGateways(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
 
 		f.refresh(s.gateway)
 		if got := s.gateway.Status; len(got.Addresses) > 0 || len(got.Conditions) > 0 || len(got.Listeners) > 0 {

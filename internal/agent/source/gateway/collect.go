@@ -37,7 +37,7 @@ func isCompanion(o client.Object) bool {
 		return false
 	}
 	isService := func(owner metav1.OwnerReference) bool { return owner.Kind == graph.KindService }
-	return o.GetLabels()[routing.LabelBackend] != "" && slices.ContainsFunc(o.GetOwnerReferences(), isService)
+	return o.GetLabels()[v1alpha1.LabelCompanionOf] != "" && slices.ContainsFunc(o.GetOwnerReferences(), isService)
 }
 
 func indexCompanion(o client.Object) []string {
@@ -179,7 +179,7 @@ func (h *hubState) waitsForProxies() bool {
 
 func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error {
 	if companion, ok := o.(*v1.Service); ok {
-		return p.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[routing.LabelBackend])
+		return p.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[v1alpha1.LabelCompanionOf])
 	}
 	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{hubname.OriginOf(o)}, Obsolete: []client.Object{o}})
 	return err

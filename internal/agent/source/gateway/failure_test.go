@@ -8,7 +8,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/model/source/retention"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
@@ -63,7 +62,7 @@ func TestObjectsOfIngressSourceAreNotDeleted(t *testing.T) {
 			f.must(f.hub.Create(f.Context(), o))
 		}
 		companion := &v1.Service{}
-		f.create(companion, "web-ingress", `metadata: {labels: {`+routing.LabelBackend+`: web},
+		f.create(companion, "web-ingress", `metadata: {labels: {`+v1alpha1.LabelCompanionOf+`: web},
   ownerReferences: [{apiVersion: networking.k8s.io/v1, kind: Ingress, name: web, uid: web}]}`)
 
 		f.start()

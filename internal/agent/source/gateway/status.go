@@ -57,7 +57,7 @@ func (p *reconcilePass) updateStatus(ctx context.Context, o client.Object) {
 
 	// The client decodes its response into the new status, which shares memory with the cache.
 	o = o.DeepCopyObject().(client.Object)
-	err := p.Tenant.Status().Update(ctx, o, client.FieldOwner(syncer.FieldManager))
+	err := p.Tenant.Status().Update(ctx, o, client.FieldOwner(v1alpha1.AgentFieldManager))
 	kind := reflect.TypeOf(o).Elem().Name()
 	p.Metrics.RecordWrite(syncer.Tenant, strings.ToLower(kind), err)
 	if err == nil {

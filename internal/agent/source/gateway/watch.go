@@ -167,7 +167,7 @@ func (s *source) requestPassForSlice(ctx context.Context, slice *discoveryv1.End
 
 // originalOf returns the Service that a companion or a Service stands for.
 func originalOf(o client.Object) graph.ObjectRef {
-	name := cmp.Or(o.GetLabels()[routing.LabelBackend], o.GetName())
+	name := cmp.Or(o.GetLabels()[v1alpha1.LabelCompanionOf], o.GetName())
 	return graph.ObjectRef{graph.KindService, syncer.Key{Namespace: o.GetNamespace(), Name: name}}
 }
 

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -119,7 +120,7 @@ func (r *adapter) Prepare(ctx context.Context, ing *networkingv1.Ingress, route 
 
 // showsOtherAddresses reports whether another controller has replaced the addresses of route in ing.
 func showsOtherAddresses(ing *networkingv1.Ingress, route *v1alpha1.Route) bool {
-	return len(route.Status.Addresses) > 0 && !slices.Equal(shownAddresses(ing), route.Status.Addresses)
+	return len(route.Status.Addresses) > 0 && !slices.Equal(ingresspatch.ShownAddresses(ing), route.Status.Addresses)
 }
 
 // Decide tells the sync loop what to do with ing:
@@ -136,7 +137,7 @@ func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) synce
 		return syncer.Skip
 	case classes.of(ing) != nil:
 		return syncer.Sync
-	case hasFinalizer(ing) || r.owns(ing, route):
+	case ingresspatch.HasFinalizer(ing) || r.owns(ing, route):
 		return syncer.Release
 	default:
 		return syncer.Prune
@@ -159,10 +160,10 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) ([]client.Ob
 }
 
 func (r *adapter) AddFinalizer(ctx context.Context, ing *networkingv1.Ingress, _ *v1alpha1.Route) error {
-	if hasFinalizer(ing) {
+	if ingresspatch.HasFinalizer(ing) {
 		return nil
 	}
-	return r.recordPatch(patchFinalizer(ctx, r.Tenant, ing, addFinalizer))
+	return r.recordPatch(ingresspatch.PatchFinalizer(ctx, r.Tenant, ing, ingresspatch.AddFinalizer))
 }
 
 // ClearStatus does nothing, because Prepare withdraws the addresses.
@@ -175,7 +176,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, ing *networkingv1.Ingress
 	if err := r.releaseCompanions(ctx, ing, nil); err != nil {
 		return err
 	}
-	return r.recordPatch(patchFinalizer(ctx, r.Tenant, ing, removeFinalizer))
+	return r.recordPatch(ingresspatch.PatchFinalizer(ctx, r.Tenant, ing, ingresspatch.RemoveFinalizer))
 }
 
 func (r *adapter) Forget(key syncer.Key) {

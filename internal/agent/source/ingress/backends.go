@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
@@ -193,7 +194,7 @@ func (b *builder) useTargets(targets routing.Targets) {
 	if gainsNodePort(b.route, targets.Backend.Port) {
 		b.nodePortWait = max(b.nodePortWait, b.KubeProxyWait(targets.NodePort))
 	}
-	if len(shownAddresses(b.ingress)) == 0 {
+	if len(ingresspatch.ShownAddresses(b.ingress)) == 0 {
 		b.addressWait = max(b.addressWait, b.KubeProxyWait(targets.NodePort))
 		b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, b.addressWait)
 	}
@@ -220,7 +221,7 @@ func gainsNodePort(route *v1alpha1.Route, port int32) bool {
 // annotations record the other users. One of those can be classUser, which stands for the
 // IngressClasses and is not an Ingress.
 func companionOwners(svc metav1.Object) []syncer.Key {
-	if svc.GetLabels()[routing.LabelBackend] == "" {
+	if svc.GetLabels()[v1alpha1.LabelCompanionOf] == "" {
 		return nil
 	}
 

@@ -22,7 +22,7 @@ import (
 func classUser() syncer.Key { return syncer.Key{Name: "ingressclasses"} }
 
 func isClassCompanion(svc *v1.Service) bool {
-	return svc != nil && svc.Labels[routing.LabelBackend] != "" && slices.Contains(routing.CompanionUsers(svc), classUser())
+	return svc != nil && svc.Labels[v1alpha1.LabelCompanionOf] != "" && slices.Contains(routing.CompanionUsers(svc), classUser())
 }
 
 // classCompanionController releases the companions that the IngressClasses no longer need.
@@ -70,7 +70,7 @@ func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool,
 	if err != nil {
 		return false, err
 	}
-	svc, err := syncer.Get[*v1.Service](ctx, r.Tenant, syncer.Key{Namespace: companion.Namespace, Name: companion.Labels[routing.LabelBackend]})
+	svc, err := syncer.Get[*v1.Service](ctx, r.Tenant, syncer.Key{Namespace: companion.Namespace, Name: companion.Labels[v1alpha1.LabelCompanionOf]})
 	if err != nil {
 		return false, err
 	}

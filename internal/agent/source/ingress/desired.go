@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
@@ -147,7 +148,7 @@ func (r *adapter) newBuilder(
 	if r.owns(ing, current) {
 		b.route = current
 	}
-	wasServed := hasFinalizer(ing) && len(shownAddresses(ing)) > 0
+	wasServed := ingresspatch.HasFinalizer(ing) && len(ingresspatch.ShownAddresses(ing)) > 0
 	b.restoresRoute = wasServed && (b.route == nil || snapshot != nil)
 
 	if snapshot != nil {

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
@@ -61,7 +62,7 @@ func (b *builder) servedByIngress(ctx context.Context, host string) (bool, error
 	answer := b.resolver.Lookup(ctx, b.key.Namespace, host)
 	for _, ing := range listing {
 		for _, address := range answer.Addresses {
-			if slices.Contains(shownAddresses(ing), address.String()) {
+			if slices.Contains(ingresspatch.ShownAddresses(ing), address.String()) {
 				return true, nil
 			}
 		}

@@ -11,9 +11,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
@@ -35,7 +35,7 @@ func (f *fixture) showAddress(ing *networkingv1.Ingress, ip string) {
 }
 
 func (f *fixture) cleanUp(tenant client.Client) error {
-	return ingress.Cleanup(f.Context(), tenant, slog.New(slog.DiscardHandler))
+	return leftovers.RemoveFromIngresses(f.Context(), tenant, slog.New(slog.DiscardHandler))
 }
 
 func TestFailedReadChangesNothing(t *testing.T) {

@@ -414,7 +414,7 @@ func newIngressClass() *networkingv1.IngressClass {
 			Name:        "fairlead",
 			Annotations: map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"},
 		},
-		Spec: networkingv1.IngressClassSpec{Controller: ingress.Controller},
+		Spec: networkingv1.IngressClassSpec{Controller: v1alpha1.IngressController},
 	}
 }
 

@@ -55,7 +55,7 @@ func (r *adapter) ingressClasses(ctx context.Context) (classList, error) {
 
 	var classes classList
 	for _, item := range list.Items {
-		if item.Spec.Controller != Controller {
+		if item.Spec.Controller != v1alpha1.IngressController {
 			continue
 		}
 		class := &ingressClass{ObjectMeta: item.ObjectMeta}

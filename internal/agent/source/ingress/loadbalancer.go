@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/ipam"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -51,7 +52,7 @@ func (b *builder) publishedAddresses(ctx context.Context, class string, tenant *
 	slices.SortFunc(served, byAge)
 
 	for _, ing := range served {
-		if len(ing.Status.LoadBalancer.Ingress) == 0 || ingressnginx.IsCanary(ing) || !hasFinalizer(ing) {
+		if len(ing.Status.LoadBalancer.Ingress) == 0 || ingressnginx.IsCanary(ing) || !ingresspatch.HasFinalizer(ing) {
 			continue
 		}
 		route, err := b.routeOf(ctx, b.Hub, ing)

@@ -17,11 +17,6 @@ import (
 )
 
 const (
-	// Controller is the spec.controller of the IngressClasses that the agent serves.
-	Controller = "fairlead.dev/ingress"
-	// Finalizer blocks the deletion of an Ingress until its Route is deleted.
-	Finalizer = "fairlead.dev/ingress"
-
 	annotationLegacyClass = "kubernetes.io/ingress.class"
 	annotationAuthURL     = ingressnginx.Prefix + "auth-url"
 

@@ -306,7 +306,7 @@ func (r *adapter) reportParameters(ctx context.Context, _ reconcile.Request) (re
 			continue
 		}
 
-		err := r.Tenant.Status().Patch(ctx, next, client.MergeFrom(parameters), fieldOwner)
+		err := r.Tenant.Status().Patch(ctx, next, client.MergeFrom(parameters), client.FieldOwner(v1alpha1.AgentFieldManager))
 		r.Metrics.RecordWrite(syncer.Tenant, "ingressclassparameters", err)
 		errs = append(errs, client.IgnoreNotFound(err))
 	}

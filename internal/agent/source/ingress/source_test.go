@@ -11,10 +11,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
+	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/retention"
@@ -622,7 +622,7 @@ func TestCleanupRemovesFinalizersAddressesAndCompanions(t *testing.T) {
 		f.start()
 		f.stop()
 
-		f.must(ingress.Cleanup(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
+		f.must(leftovers.RemoveFromIngresses(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
 		if got := f.addresses(ing); len(got) > 0 || len(ing.Finalizers) > 0 {
 			f.Errorf("got the addresses %v and the finalizers %v, want none", got, ing.Finalizers)
 		}
@@ -634,10 +634,10 @@ func TestCleanupRemovesFinalizersAddressesAndCompanions(t *testing.T) {
 func TestCleanupKeepsLabeledServiceWithoutOwner(t *testing.T) {
 	run(t, func(f *fixture) {
 		svc := newService("web", 80)
-		svc.Labels = map[string]string{routing.LabelBackend: "web"}
+		svc.Labels = map[string]string{v1alpha1.LabelCompanionOf: "web"}
 		f.create(svc)
 
-		f.must(ingress.Cleanup(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
+		f.must(leftovers.RemoveFromIngresses(f.Context(), f.tenant, slog.New(slog.DiscardHandler)))
 		wantCount[*v1.Service](f, f.tenant, 1)
 	})
 }

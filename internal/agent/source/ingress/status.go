@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
@@ -95,7 +96,7 @@ func (o outcome) warnings() feedback.Problems { return slices.Concat(o.own, o.hu
 // the last report. Ingresses have no conditions, so events are how their owners learn of problems.
 func (b *builder) report(ctx context.Context, result syncer.Result) error {
 	addresses := b.addresses()
-	addressesChanged := !slices.Equal(shownAddresses(b.ingress), addresses)
+	addressesChanged := !slices.Equal(ingresspatch.ShownAddresses(b.ingress), addresses)
 	if err := b.publish(ctx, b.ingress, addresses); err != nil {
 		return err
 	}
@@ -122,19 +123,19 @@ func (b *builder) report(ctx context.Context, result syncer.Result) error {
 
 // addresses returns the addresses that the Ingress should show.
 func (b *builder) addresses() []string {
-	if !b.served && !b.refusesRequests && hasFinalizer(b.ingress) {
+	if !b.served && !b.refusesRequests && ingresspatch.HasFinalizer(b.ingress) {
 		return nil
 	}
 	if b.refusesRequests {
 		// DNS follows the status, so a new address would move working hosts to one that refuses them.
-		return shownAddresses(b.ingress)
+		return ingresspatch.ShownAddresses(b.ingress)
 	}
 	if b.route != nil && len(b.route.Status.Addresses) > 0 && !b.awaitsNodePorts() && !routing.WaitsForProxies(b.route) {
 		return b.route.Status.Addresses
 	}
 	// A Route that was recreated after a hub restore has no addresses yet. Keep the published ones,
 	// so that DNS records stay.
-	return shownAddresses(b.ingress)
+	return ingresspatch.ShownAddresses(b.ingress)
 }
 
 // observe collects what is known about the Ingress after the writes to the hub, from which advance derives the

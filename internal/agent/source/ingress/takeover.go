@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -123,7 +124,7 @@ func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*ne
 		// After an error, the delay ends with the next check of the node ports.
 		listing, _ := r.servedIngresses(ctx, client.MatchingFields{referenceIndex: hostReference(host)})
 		for _, ing := range listing {
-			if len(shownAddresses(ing)) == 0 {
+			if len(ingresspatch.ShownAddresses(ing)) == 0 {
 				keys = append(keys, client.ObjectKeyFromObject(ing))
 			}
 		}

@@ -138,7 +138,7 @@ func (r *adapter) affectedByIngress(ctx context.Context, ing *networkingv1.Ingre
 
 func (r *adapter) affectedByService(ctx context.Context, svc *v1.Service) []syncer.Key {
 	// A companion stands for the Service in its label.
-	name := cmp.Or(svc.Labels[routing.LabelBackend], svc.Name)
+	name := cmp.Or(svc.Labels[v1alpha1.LabelCompanionOf], svc.Name)
 	users := r.serviceUsers(ctx, syncer.Key{Namespace: svc.Namespace, Name: name})
 	return append(users, companionOwners(svc)...)
 }

@@ -277,9 +277,9 @@ func (r *adapter) patchLocal(ctx context.Context, l, next *clusterv1.LoadBalance
 	patch := client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{})
 	var err error
 	if status {
-		err = r.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager))
+		err = r.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(v1alpha1.AgentFieldManager))
 	} else {
-		err = r.Tenant.Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager))
+		err = r.Tenant.Patch(ctx, next, patch, client.FieldOwner(v1alpha1.AgentFieldManager))
 	}
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 		return nil

@@ -272,7 +272,7 @@ func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 // ClearStatus removes the agent's condition and addresses from a Service whose LoadBalancer is being
 // deleted. If the condition reports that the deletion is stuck, it leaves that to RemoveFinalizer.
 func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
-	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
+	if serviceclaim.ShownCondition(s).Reason == clusterv1.ReasonDeleting {
 		return nil // The report of a stuck deletion stays until RemoveFinalizer.
 	}
 	return r.clearStatus(ctx, s)
@@ -299,13 +299,13 @@ func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 //     the deletion was stuck. In the opposite order, a retry could mistake that controller's
 //     finalizer for the agent's, and remove it.
 func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
-	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
+	if serviceclaim.ShownCondition(s).Reason == clusterv1.ReasonDeleting {
 		if err := r.clearStatus(ctx, s); err != nil {
 			return err
 		}
 	}
 	finalizer := r.filter.OwnedFinalizer(s)
-	if err := r.patch(ctx, s, "finalizer", releasePatch(s, finalizer)); err != nil || !r.clearsStatusLast(s) {
+	if err := r.patch(ctx, s, "finalizer", serviceclaim.ReleasePatch(s, finalizer)); err != nil || !r.clearsStatusLast(s) {
 		return err
 	}
 	return r.removeStatus(ctx, s, finalizer)
@@ -394,7 +394,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	}
 	want.setClass(selection, l)
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
-	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == feedback.ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
+	if l != nil && (!r.Defaults.Synced() && serviceclaim.ShownCondition(s).Reason == feedback.ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s, obstacle)...)
 	}
 	want.WarnIgnored(s)

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -9,7 +8,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/util/commalist"
 	v1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // takeOver requests exactly the addresses that another load balancer, such as MetalLB, has published in the status of
@@ -33,40 +31,4 @@ func adoptsAddresses(s *v1.Service, at serviceclaim.PublishMode) bool {
 	}
 	isNew := !serviceclaim.HasOwnerAnnotation(s) && !serviceclaim.HasCondition(s)
 	return isNew || slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer)
-}
-
-// foreignIngress returns the entries in the status of s that another load balancer assigned, as before a
-// migration. They stay when the agent stops managing s. It omits the fields that the agent adds, such as
-// ipMode, so that kube-proxy accepts their traffic again.
-func foreignIngress(s *v1.Service) []v1.LoadBalancerIngress {
-	adopted := commalist.Split(s.Annotations[v1alpha1.AnnotationAdoptedAddresses])
-
-	var foreign []v1.LoadBalancerIngress
-	for _, i := range s.Status.LoadBalancer.Ingress {
-		if isForeignVIP(s, i) || slices.Contains(adopted, cmp.Or(i.IP, i.Hostname)) {
-			foreign = append(foreign, v1.LoadBalancerIngress{IP: i.IP, Hostname: i.Hostname})
-		}
-	}
-	return foreign
-}
-
-// isForeignVIP reports whether i has the default ipMode although the agent did not publish it that way.
-func isForeignVIP(s *v1.Service, i v1.LoadBalancerIngress) bool {
-	return isVIP(i) && !slices.Contains(commalist.Split(s.Annotations[v1alpha1.AnnotationDirectAddresses]), i.IP)
-}
-
-func isVIP(i v1.LoadBalancerIngress) bool { return deref(i.IPMode) == v1.LoadBalancerIPModeVIP }
-
-// IsUnserved reports whether the agent has reported that it does not serve s, and has published no address.
-func IsUnserved(s *v1.Service) bool {
-	if !serviceclaim.HasCondition(s) || shownCondition(s).Status == metav1.ConditionTrue {
-		return false
-	}
-	if slices.Contains(s.Finalizers, serviceclaim.OwnFinalizer) {
-		return len(serviceclaim.PublishedIngress(s, serviceclaim.InAnnotation)) == 0
-	}
-
-	shown := s.Status.LoadBalancer.Ingress
-	isServed := func(i v1.LoadBalancerIngress) bool { return i.IP != "" && !isForeignVIP(s, i) }
-	return len(foreignIngress(s)) == len(shown) && !slices.ContainsFunc(shown, isServed)
 }

@@ -80,7 +80,7 @@ func publicationOf(s *v1.Service, at serviceclaim.PublishMode) publication {
 		return unpublished
 	case s.Annotations[v1alpha1.AnnotationDirectAddresses] != "":
 		return publishedForDirect
-	case serviceclaim.HasCondition(s) && !slices.ContainsFunc(shown, isVIP):
+	case serviceclaim.HasCondition(s) && !slices.ContainsFunc(shown, serviceclaim.IsVIP):
 		return publishedForNAT
 	}
 	return unpublished

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
@@ -98,7 +99,7 @@ func (r *adapter) checkForwarding(s *v1.Service, state forwardingState, v Outcom
 	case stateProbing, stateSwitching:
 		wait = time.Second // Their delays cause no event.
 	case stateDirect:
-		if shownCondition(s).Status != metav1.ConditionTrue && v.Status == metav1.ConditionTrue && !r.filter.TakesOver(s) {
+		if serviceclaim.ShownCondition(s).Status != metav1.ConditionTrue && v.Status == metav1.ConditionTrue && !r.filter.TakesOver(s) {
 			published := publicationOf(s, r.filter.PublishMode(s)) == publishedForDirect
 			wait = max(readyDelay-elapsedWhile(&r.publishedDirect, Key(s), published), 0)
 		}

@@ -116,8 +116,8 @@ func TestDirectAddressIsNotForeign(t *testing.T) {
 	s := annotatedService(map[string]string{v1alpha1.AnnotationDirectAddresses: "192.0.2.1"})
 	s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1", IPMode: ptr.To(v1.LoadBalancerIPModeVIP)}}
 	s.Status.Conditions = []metav1.Condition{{Type: feedback.ConditionProgrammed, Status: metav1.ConditionFalse}}
-	if len(foreignIngress(s)) > 0 || IsUnserved(s) {
-		t.Errorf("got foreign addresses %v and unserved %t, want the agent to own the address", foreignIngress(s), IsUnserved(s))
+	if len(serviceclaim.ForeignIngress(s)) > 0 || serviceclaim.IsUnserved(s) {
+		t.Errorf("got foreign addresses %v and unserved %t, want the agent to own the address", serviceclaim.ForeignIngress(s), serviceclaim.IsUnserved(s))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
+	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -32,7 +33,7 @@ func (r *adapter) checkNodePort(
 ) (Outcome, time.Duration, error) {
 	port, found := probedPort(s)
 	usesNodePorts := l != nil && (found || usesDiscardPorts(l)) && targettype.PodSet(&l.Spec) == "" && !r.filter.Fronts(s)
-	if r.NodePorts == nil || !usesNodePorts || shownCondition(s).Status == metav1.ConditionTrue {
+	if r.NodePorts == nil || !usesNodePorts || serviceclaim.ShownCondition(s).Status == metav1.ConditionTrue {
 		return v, 0, nil
 	}
 	from, err := r.endpointSlices(ctx, s)

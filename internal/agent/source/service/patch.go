@@ -7,7 +7,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
-	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
@@ -34,16 +33,6 @@ func claimPatch(s *v1.Service, at serviceclaim.PublishMode) map[string]any {
 	}
 	if remove != "" {
 		meta["$deleteFromPrimitiveList/finalizers"] = []string{remove}
-	}
-	return map[string]any{"metadata": meta}
-}
-
-// releasePatch removes the agent's annotations and the given finalizer, which may be empty.
-func releasePatch(s *v1.Service, finalizer string) map[string]any {
-	annotations := map[string]any{v1alpha1.AnnotationLoadBalancer: nil, v1alpha1.AnnotationAdoptedAddresses: nil}
-	meta := map[string]any{"uid": s.UID, "annotations": annotations}
-	if finalizer != "" {
-		meta["$deleteFromPrimitiveList/finalizers"] = []string{finalizer}
 	}
 	return map[string]any{"metadata": meta}
 }
@@ -81,20 +70,6 @@ func publishPatch(
 	return map[string]any{"metadata": meta, "status": status}
 }
 
-// clearStatusPatch reverts publishPatch. If the agent owns status.loadBalancer, only the entries
-// in keep remain there. finalizer is the result of OwnedFinalizer.
-func clearStatusPatch(s *v1.Service, finalizer string, keep []v1.LoadBalancerIngress) map[string]any {
-	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": feedback.ConditionProgrammed}}}
-	if serviceclaim.OwnsIngress(s, finalizer) {
-		status["loadBalancer"] = map[string]any{"ingress": keep}
-	}
-	annotations := map[string]any{v1alpha1.AnnotationPublishedAddresses: nil, v1alpha1.AnnotationDirectAddresses: nil}
-	return map[string]any{
-		"metadata": map[string]any{"uid": s.UID, "annotations": annotations},
-		"status":   status,
-	}
-}
-
 func rawPatch(patch map[string]any) (client.Patch, error) {
 	b, err := json.Marshal(patch)
 	if err != nil {
@@ -111,7 +86,7 @@ func (r *adapter) patch(ctx context.Context, s *v1.Service, what string, patch m
 		return err
 	}
 	response := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
-	err = r.Tenant.Patch(ctx, response, p, client.FieldOwner(syncer.FieldManager))
+	err = r.Tenant.Patch(ctx, response, p, client.FieldOwner(v1alpha1.AgentFieldManager))
 	return r.recordPatch(s, what, response, err)
 }
 
@@ -121,7 +96,7 @@ func (r *adapter) patchStatus(ctx context.Context, s *v1.Service, patch map[stri
 		return err
 	}
 	response := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
-	err = r.Tenant.Status().Patch(ctx, response, p, client.FieldOwner(syncer.FieldManager))
+	err = r.Tenant.Status().Patch(ctx, response, p, client.FieldOwner(v1alpha1.AgentFieldManager))
 	return r.recordPatch(s, "status", response, err)
 }
 
@@ -145,7 +120,7 @@ func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer str
 	// A Service that only changes its class must not carry its addresses over to the new one.
 	var keep []v1.LoadBalancerIngress
 	if _, ours := r.filter.Class(s); !ours {
-		keep = foreignIngress(s)
+		keep = serviceclaim.ForeignIngress(s)
 	}
 
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
@@ -154,5 +129,5 @@ func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer str
 	if !serviceclaim.HasCondition(s) && !annotated && !showsOwn {
 		return nil
 	}
-	return r.patchStatus(ctx, s, clearStatusPatch(s, finalizer, keep))
+	return r.patchStatus(ctx, s, serviceclaim.ClearStatusPatch(s, finalizer, keep))
 }

@@ -16,14 +16,8 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
-
-// shownCondition returns the Programmed condition of s, or the zero value.
-func shownCondition(s *v1.Service) metav1.Condition {
-	return deref(meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed))
-}
 
 // checkProgress makes a long wait visible to the Service's owner. An outcome that is transient, such as a pending
 // address, becomes a warning once it has lasted for StuckDelay. It also returns when to check again.
@@ -33,7 +27,7 @@ func (r *adapter) checkProgress(s *v1.Service, l *clusterv1.LoadBalancer, v Outc
 		return v, 0
 	}
 	if wait := feedback.StuckDelay - r.pending.Start(Key(s)); wait > 0 {
-		if shownCondition(s).Reason == v.Reason {
+		if serviceclaim.ShownCondition(s).Reason == v.Reason {
 			return Outcome{}, wait // Keep a warning from before the agent restarted.
 		}
 		return v, wait
@@ -62,7 +56,7 @@ func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.Loa
 		r.podless.Stop(Key(s))
 		return v, 0, nil
 	}
-	if wait := syncer.ReportDelay - r.podless.Start(Key(s)); wait > 0 && shownCondition(s).Reason != feedback.ReasonNoReadyPods {
+	if wait := syncer.ReportDelay - r.podless.Start(Key(s)); wait > 0 && serviceclaim.ShownCondition(s).Reason != feedback.ReasonNoReadyPods {
 		return v, wait, nil
 	}
 	return newOutcome(metav1.ConditionFalse, feedback.ReasonNoReadyPods, "The Service has no ready Pods, so connections fail; check its selector and the readiness of its Pods"), 0, nil

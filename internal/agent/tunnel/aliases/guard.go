@@ -109,7 +109,7 @@ func closeStaleIn(ctx context.Context, shard *v1.ConfigMap, cached client.Reader
 	if !changed {
 		return nil
 	}
-	return live.Update(ctx, shard, client.FieldOwner(syncer.FieldManager))
+	return live.Update(ctx, shard, client.FieldOwner(v1alpha1.AgentFieldManager))
 }
 
 // livePodHasAddress uses a list request, because the agent has no permission to get Pods.

@@ -140,9 +140,9 @@ func (t *Table) write(ctx context.Context, name string, data map[string]string) 
 	if len(data) == 0 {
 		return client.IgnoreNotFound(t.writer.Delete(ctx, shard))
 	}
-	err := t.writer.Update(ctx, shard, client.FieldOwner(syncer.FieldManager))
+	err := t.writer.Update(ctx, shard, client.FieldOwner(v1alpha1.AgentFieldManager))
 	if apierrors.IsNotFound(err) {
-		return t.writer.Create(ctx, shard, client.FieldOwner(syncer.FieldManager))
+		return t.writer.Create(ctx, shard, client.FieldOwner(v1alpha1.AgentFieldManager))
 	}
 	return err
 }

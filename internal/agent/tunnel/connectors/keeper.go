@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -23,11 +22,9 @@ import (
 	"fairlead.dev/fairlead/internal/tunnel/connectorstate"
 	"fairlead.dev/fairlead/internal/util/wake"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -264,23 +261,9 @@ func (k *Keeper) publish(ctx context.Context, tenant *v1alpha1.Tenant, connector
 		return nil
 	}
 
-	if err := Publish(ctx, k.Hub, tenant, connectors); err != nil {
+	if err := connectorstate.Publish(ctx, k.Hub, tenant, connectors); err != nil {
 		return err
 	}
 	k.published, k.publishedAt = connectors, time.Now()
-	return nil
-}
-
-// Publish replaces the public keys on the Lease of a Tenant's agent.
-func Publish(ctx context.Context, hub client.Writer, tenant *v1alpha1.Tenant, connectors []v1alpha1.TunnelConnector) error {
-	value, err := json.Marshal(connectors)
-	if err != nil {
-		return err
-	}
-	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationTunnelConnectors, value)
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: tenant.NamespaceName(), Name: v1alpha1.AgentLease}}
-	if err := hub.Patch(ctx, lease, client.RawPatch(types.MergePatchType, patch), fieldOwner); err != nil {
-		return fmt.Errorf("writing the connectors' keys to Lease %s: %w", v1alpha1.AgentLease, err)
-	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package ingress
+package leftovers
 
 import (
 	"context"
@@ -6,18 +6,19 @@ import (
 	"fmt"
 	"log/slog"
 
-	"fairlead.dev/fairlead/internal/agent/routing"
-	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/ingresspatch"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Cleanup removes the agent's finalizer and addresses from all Ingresses, and deletes the companion
-// Services. It does not contact the hub, and is safe to retry.
-func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error {
-	ingresses, listErr := syncer.List[*networkingv1.Ingress](ctx, tenant, &networkingv1.IngressList{})
+// RemoveFromIngresses removes the agent's finalizer and addresses from all Ingresses, and deletes the companion
+// Services.
+func RemoveFromIngresses(ctx context.Context, tenant client.Client, log *slog.Logger) error {
+	var ingresses networkingv1.IngressList
+	listErr := tenant.List(ctx, &ingresses)
 	if apierrors.IsForbidden(listErr) {
 		// The permissions for Ingresses are optional.
 		log.Info("skipping Ingresses because listing them is forbidden")
@@ -27,8 +28,10 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 	// Continue after an error, to clean up as much as possible.
 	companionErr := deleteCompanions(ctx, tenant)
 	errs := []error{listErr, companionErr}
-	for key, ing := range ingresses {
-		if !hasFinalizer(ing) {
+	for i := range ingresses.Items {
+		ing := &ingresses.Items[i]
+		key := client.ObjectKeyFromObject(ing)
+		if !ingresspatch.HasFinalizer(ing) {
 			continue
 		}
 		err := cleanUpIngress(ctx, tenant, ing)
@@ -44,17 +47,17 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 // deleteCompanions deletes the extra NodePort Services (companions) that the agent created so that proxies can reach
 // backends without a node port.
 func deleteCompanions(ctx context.Context, tenant client.Client) error {
-	labeled, err := syncer.List[*v1.Service](ctx, tenant, &v1.ServiceList{}, client.HasLabels{routing.LabelBackend})
-	if err != nil {
-		return err
+	var labeled v1.ServiceList
+	if err := tenant.List(ctx, &labeled, client.HasLabels{v1alpha1.LabelCompanionOf}); err != nil {
+		return fmt.Errorf("listing Services: %w", err)
 	}
 
 	var errs []error
-	for _, svc := range labeled {
+	for _, svc := range labeled.Items {
 		if len(svc.OwnerReferences) == 0 {
 			continue // The agent did not create it.
 		}
-		err := tenant.Delete(ctx, svc)
+		err := tenant.Delete(ctx, &svc)
 		errs = append(errs, client.IgnoreNotFound(err))
 	}
 	return errors.Join(errs...)
@@ -62,11 +65,11 @@ func deleteCompanions(ctx context.Context, tenant client.Client) error {
 
 // cleanUpIngress removes the finalizer last, so that a retry finds the Ingress again.
 func cleanUpIngress(ctx context.Context, tenant client.Client, ing *networkingv1.Ingress) error {
-	if ShowsOwnAddresses(ing) {
-		if _, err := patchAddresses(ctx, tenant, ing, nil); err != nil {
+	if ingresspatch.ShowsOwnAddresses(ing) {
+		if _, err := ingresspatch.PatchAddresses(ctx, tenant, ing, nil); err != nil {
 			return err
 		}
 	}
-	_, err := patchFinalizer(ctx, tenant, ing, removeFinalizer)
+	_, err := ingresspatch.PatchFinalizer(ctx, tenant, ing, ingresspatch.RemoveFinalizer)
 	return err
 }

@@ -1,4 +1,4 @@
-package gateway
+package leftovers
 
 import (
 	"context"
@@ -9,8 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/syncer"
-	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -20,19 +19,18 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// Cleanup removes the agent's status from all Gateway API objects and RoutePolicies. It does not
-// contact the hub, and is safe to retry.
-func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error {
+// RemoveFromGateways removes the agent's status from all Gateway API objects and RoutePolicies.
+func RemoveFromGateways(ctx context.Context, tenant client.Client, log *slog.Logger) error {
 	// Continue after an error, to clean up as much as possible.
 	var errs []error
 	byKind := map[string][]runtime.Object{}
-	for _, kind := range graph.Kinds() {
+	for _, kind := range gatewaygraph.Kinds() {
 		objects, err := listForCleanup(ctx, tenant, kind, log)
 		errs = append(errs, err)
 		byKind[kind.Name] = objects
 	}
 
-	gateways := ownGatewayKeys(byKind[graph.KindGatewayClass], byKind[graph.KindGateway])
+	gateways := ownGatewayKeys(byKind[gatewaygraph.KindGatewayClass], byKind[gatewaygraph.KindGateway])
 	for kind, objects := range byKind {
 		for _, o := range objects {
 			cleared := o.DeepCopyObject().(client.Object)
@@ -41,9 +39,9 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 				continue
 			}
 
-			err := tenant.Status().Update(ctx, cleared, client.FieldOwner(syncer.FieldManager))
+			err := tenant.Status().Update(ctx, cleared, fieldOwner)
 			if client.IgnoreNotFound(err) != nil {
-				errs = append(errs, fmt.Errorf("clearing the status of %s %s: %w", kind, keyOf(cleared), err))
+				errs = append(errs, fmt.Errorf("clearing the status of %s %s: %w", kind, client.ObjectKeyFromObject(cleared), err))
 			}
 		}
 	}
@@ -51,7 +49,7 @@ func Cleanup(ctx context.Context, tenant client.Client, log *slog.Logger) error 
 }
 
 // listForCleanup returns nothing if the CRD or the permission is missing, because both are optional.
-func listForCleanup(ctx context.Context, tenant client.Reader, kind graph.Kind, log *slog.Logger) ([]runtime.Object, error) {
+func listForCleanup(ctx context.Context, tenant client.Reader, kind gatewaygraph.Kind, log *slog.Logger) ([]runtime.Object, error) {
 	list := kind.NewList()
 	err := tenant.List(ctx, list)
 	switch {
@@ -67,7 +65,7 @@ func listForCleanup(ctx context.Context, tenant client.Reader, kind graph.Kind, 
 }
 
 // ownGatewayKeys returns the Gateways of the agent's GatewayClasses.
-func ownGatewayKeys(classes, gateways []runtime.Object) sets.Set[syncer.Key] {
+func ownGatewayKeys(classes, gateways []runtime.Object) sets.Set[client.ObjectKey] {
 	ownClasses := sets.New[string]()
 	for _, o := range classes {
 		class := o.(*gwv1.GatewayClass)
@@ -76,11 +74,11 @@ func ownGatewayKeys(classes, gateways []runtime.Object) sets.Set[syncer.Key] {
 		}
 	}
 
-	keys := sets.New[syncer.Key]()
+	keys := sets.New[client.ObjectKey]()
 	for _, o := range gateways {
 		g := o.(*gwv1.Gateway)
 		if ownClasses.Has(string(g.Spec.GatewayClassName)) {
-			keys.Insert(keyOf(g))
+			keys.Insert(client.ObjectKeyFromObject(g))
 		}
 	}
 	return keys
@@ -88,18 +86,18 @@ func ownGatewayKeys(classes, gateways []runtime.Object) sets.Set[syncer.Key] {
 
 // clearOwnStatus keeps the status of other controllers. The API server replaces empty conditions
 // with those of a new object.
-func clearOwnStatus(object client.Object, ownGateways sets.Set[syncer.Key]) {
+func clearOwnStatus(object client.Object, ownGateways sets.Set[client.ObjectKey]) {
 	switch o := object.(type) {
 	case *gwv1.GatewayClass:
 		if o.Spec.ControllerName == v1alpha1.GatewayController {
 			o.Status = gwv1.GatewayClassStatus{}
 		}
 	case *gwv1.Gateway:
-		if ownGateways.Has(keyOf(o)) {
+		if ownGateways.Has(client.ObjectKeyFromObject(o)) {
 			o.Status = gwv1.GatewayStatus{}
 		}
 	case *gwv1.ListenerSet:
-		parentKey := syncer.Key{Namespace: o.Namespace, Name: string(o.Spec.ParentRef.Name)}
+		parentKey := client.ObjectKey{Namespace: o.Namespace, Name: string(o.Spec.ParentRef.Name)}
 		if o.Spec.ParentRef.Namespace != nil {
 			parentKey.Namespace = string(*o.Spec.ParentRef.Namespace)
 		}
@@ -107,7 +105,7 @@ func clearOwnStatus(object client.Object, ownGateways sets.Set[syncer.Key]) {
 			o.Status = gwv1.ListenerSetStatus{}
 		}
 	case *gwv1.HTTPRoute, *gwv1.GRPCRoute, *gwv1.TLSRoute, *gwv1.TCPRoute, *gwv1.UDPRoute:
-		status := graph.RouteStatusOf(o)
+		status := gatewaygraph.RouteStatusOf(o)
 		status.Parents = slices.DeleteFunc(status.Parents, func(entry gwv1.RouteParentStatus) bool {
 			return entry.ControllerName == v1alpha1.GatewayController
 		})
