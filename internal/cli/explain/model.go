@@ -1,16 +1,19 @@
 package explain
 
 import (
+	"cmp"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"fairlead.dev/fairlead/internal/cli/output"
 	"fairlead.dev/fairlead/internal/model/budget"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // routeModel holds the Routes of some namespaces as the proxies serve them.
@@ -22,17 +25,17 @@ type routeModel struct {
 	merged   map[types.NamespacedName]map[uint16][]*lb.Host
 }
 
+// servedRoute holds the rules of a Route for display. Route is nil if it has none.
 type servedRoute struct {
-	budget.Result
-
-	problems []lb.Problem
+	*lb.Route
+	// overBudget is the status message that says why the tenant's budget rejects or reduces the Route, or "".
+	overBudget string
+	// undelegated is true if the Route lacks hostnames that are not delegated to its Tenant.
+	undelegated bool
 }
 
-// budgetKey identifies the Routes that share a budget. Either pool or class is set.
-type budgetKey struct{ namespace, pool, class string }
-
-// newRouteModel repeats the proxies' translation and budget admission for the Routes of the namespaces. An
-// explanation can then show the rules that are served, which can differ from those in a Route's spec.
+// newRouteModel converts the Routes of the namespaces to the rules that proxies serve, which can differ from those
+// in a Route's spec. Whether a Route is served comes from its status.
 func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 	m := &routeModel{
 		objects:  o,
@@ -41,54 +44,71 @@ func newRouteModel(o *inspect.Objects, namespaces ...string) *routeModel {
 		merged:   map[types.NamespacedName]map[uint16][]*lb.Host{},
 	}
 	delegations := tenancy.Delegate(slices.Values(o.Tenants), slices.Values(o.Classes))
-	budgets := map[budgetKey][]*v1alpha1.Route{}
-	for _, r := range o.Routes {
-		if !slices.Contains(namespaces, r.Namespace) {
-			continue
-		}
-		class := o.RouteClass(r)
-		if class == nil || o.IsForbidden("tenants") {
-			// The delegations and the quota are unknown. The Route's conditions report their effect.
-			preview, _ := translate.PreviewRoute(r) // The status has the problems.
-			m.routes[r] = servedRoute{Result: budget.Result{Route: preview}}
-			continue
-		}
-
-		model, problems := translate.Route(r, class, o.TenantOf(r.Namespace), func() tenancy.Delegations { return delegations })
-		m.routes[r] = servedRoute{Result: budget.Result{Route: model}, problems: problems}
-		key := budgetKey{namespace: r.Namespace, class: class.Name}
-		if class.Spec.Proxy != nil {
-			key = budgetKey{namespace: r.Namespace, pool: class.Spec.Proxy.Pool}
-		}
-		if model != nil {
-			budgets[key] = append(budgets[key], r)
-		}
-	}
-	for key, routes := range budgets {
-		m.admit(key.namespace, routes)
+	for _, namespace := range sets.List(sets.New(namespaces...)) {
+		m.addNamespace(namespace, delegations)
 	}
 
 	for _, r := range o.Routes {
-		if model := m.routes[r].Route; model != nil {
+		if rules := m.routes[r].Route; rules != nil {
 			parent := o.ParentOf(r)
-			m.attached[parent] = append(m.attached[parent], lb.Attachment{Tenant: lb.TenantID(r.Namespace), Route: model})
+			m.attached[parent] = append(m.attached[parent], lb.Attachment{Tenant: lb.TenantID(r.Namespace), Route: rules})
 		}
 	}
 	return m
 }
 
-// admit decides, as a proxy would, which of a tenant's Routes fit its memory budget, and records each result in
-// m.routes. The routes must share one budget.
-func (m *routeModel) admit(namespace string, routes []*v1alpha1.Route) {
-	admission := budget.NewAdmission()
-	admission.SetLimit(translate.RouteMemory(m.objects.TenantOf(namespace)))
-	for _, r := range routes {
-		admission.Set(translate.RouteCandidate(r, m.routes[r].Route, m.objects.LoadBalancer(namespace, r.Spec.LoadBalancer)))
+// addNamespace adds the Routes of one tenant, which can change how each other's paths are read.
+func (m *routeModel) addNamespace(namespace string, delegations tenancy.Delegations) {
+	var admitted, rejected []*lb.Route
+	converted := map[*v1alpha1.Route]servedRoute{}
+	for _, r := range m.objects.Routes {
+		if r.Namespace != namespace {
+			continue
+		}
+		served := m.convert(r, delegations)
+		rejection := quotaMessage(r, clusterv1.ConditionProgrammed)
+		served.overBudget = cmp.Or(rejection, quotaMessage(r, clusterv1.ConditionDegraded))
+		converted[r] = served
+
+		switch {
+		case served.Route == nil:
+		case rejection != "":
+			rejected = append(rejected, served.Route)
+		default:
+			admitted = append(admitted, served.Route)
+		}
 	}
-	admission.Decide()
-	for _, r := range routes {
-		m.routes[r] = servedRoute{Result: admission.Result(r.Name), problems: m.routes[r].problems}
+
+	variants := budget.Variants(admitted, rejected)
+	for r, served := range converted {
+		served.Route = variants[served.Route]
+		m.routes[r] = served
 	}
+}
+
+// convert returns the rules of r. It omits those that the class or the Tenant do not allow, unless the status of r
+// says that all are served.
+func (m *routeModel) convert(r *v1alpha1.Route, delegations tenancy.Delegations) servedRoute {
+	o := m.objects
+	if class := o.RouteClass(r); class != nil && !o.IsForbidden("tenants") {
+		rules, problems := translate.Route(r, class, o.TenantOf(r.Namespace), func() tenancy.Delegations { return delegations })
+		if len(problems) == 0 || inspect.RouteCondition(r).State != output.OK {
+			isUndelegated := func(p lb.Problem) bool { return p.Reason == v1alpha1.ReasonHostnameNotAllowed }
+			return servedRoute{Route: rules, undelegated: slices.ContainsFunc(problems, isUndelegated)}
+		}
+	}
+
+	rules, _ := translate.PreviewRoute(r) // The status has the problems.
+	return servedRoute{Route: rules}
+}
+
+// quotaMessage returns the message of a current condition of r if that reports the tenant's budget, or else "".
+func quotaMessage(r *v1alpha1.Route, conditionType string) string {
+	c := inspect.CurrentCondition(r.Status.Conditions, conditionType, r.Generation)
+	if c == nil || c.Reason != clusterv1.ReasonQuotaExceeded {
+		return ""
+	}
+	return c.Message
 }
 
 // virtualHosts returns the served hosts of r that cover hostname, or all of them if hostname is empty.
@@ -102,7 +122,7 @@ func (m *routeModel) virtualHosts(r *v1alpha1.Route, hostname string) []lb.Virtu
 	})
 }
 
-// ports returns the HTTP ports of a LoadBalancer, for which mergedHosts repeats the proxies' merging of Routes.
+// ports returns the HTTP ports of a LoadBalancer, on which mergedHosts merges the Routes.
 // It assumes 80 and 443 if the LoadBalancer was not read. The CLI does not read certificates, and assumes that
 // they are available.
 func (m *routeModel) ports(parent types.NamespacedName) (ports []lb.HTTPPort) {

@@ -136,3 +136,40 @@ func TestFixForUnreachableTargetsPointsToTenantEvents(t *testing.T) {
 		}
 	}
 }
+
+// The CLI may have another version than the hub, or see other objects, so it must not estimate the budget itself.
+func TestBudgetOfRouteComesFromStatus(t *testing.T) {
+	const message = "The Route exceeds the cluster's budget."
+	for _, c := range []struct {
+		status metav1.ConditionStatus
+		reason string
+		quota  int32
+		want   output.State
+	}{
+		{metav1.ConditionFalse, clusterv1.ReasonQuotaExceeded, 1024, output.Broken},
+		{metav1.ConditionTrue, clusterv1.ReasonProgrammed, 0, output.OK},
+	} {
+		class := &v1alpha1.LoadBalancerClass{Name: "edge"}
+		class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "default"}
+		tenant := &v1alpha1.Tenant{Name: "shop"}
+		tenant.Spec.Quota = &v1alpha1.TenantQuota{RouteMemoryMiB: &c.quota}
+		route := &v1alpha1.Route{Namespace: tenant.NamespaceName(), Name: "web"}
+		route.Spec = v1alpha1.RouteSpec{ClassName: "edge", LoadBalancer: "web", VirtualHosts: []v1alpha1.VirtualHost{{
+			Hostnames: []string{"shop.example.com"},
+			Rules:     []v1alpha1.RouteRule{{Response: &v1alpha1.Response{Status: 200}}},
+		}}}
+		route.Status.Conditions = []metav1.Condition{
+			{Type: clusterv1.ConditionProgrammed, Status: c.status, Reason: c.reason, Message: message},
+		}
+		o := &inspect.Objects{
+			Routes:  []*v1alpha1.Route{route},
+			Tenants: []*v1alpha1.Tenant{tenant},
+			Classes: []*v1alpha1.LoadBalancerClass{class},
+		}
+
+		stage, _ := newRouteModel(o, route.Namespace).rulesStage(route, "")
+		if stage.State != c.want || (stage.Evidence[0].Text == message) != (c.want == output.Broken) {
+			t.Errorf("%s with the quota %d MiB: got %+v, want the state %s", c.reason, c.quota, stage, c.want)
+		}
+	}
+}

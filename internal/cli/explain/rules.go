@@ -66,8 +66,8 @@ func (m *routeModel) rulesStage(r *v1alpha1.Route, hostname string) (output.Stag
 // tenant's budget rejects or reduces r, or else the hostnames that translation dropped.
 func (m *routeModel) unservedRules(r *v1alpha1.Route, hostname string) output.Stage {
 	s, served := output.Stage{Name: "rules"}, m.routes[r]
-	if cause := cmp.Or(served.Rejection, served.Warning); cause != "" {
-		s.Evidence = []output.Evidence{{State: output.Broken, Text: cause}}
+	if served.overBudget != "" {
+		s.Evidence = []output.Evidence{{State: output.Broken, Text: served.overBudget}}
 		return s
 	}
 
@@ -75,12 +75,9 @@ func (m *routeModel) unservedRules(r *v1alpha1.Route, hostname string) output.St
 	for _, h := range m.virtualHosts(r, "") {
 		names.Delete(h.Name)
 	}
-	undelegated := slices.ContainsFunc(served.problems, func(p lb.Problem) bool {
-		return p.Reason == v1alpha1.ReasonHostnameNotAllowed
-	})
 	for _, name := range sets.List(names) {
 		text := name + " is not served"
-		if undelegated {
+		if served.undelegated {
 			s.Reason = v1alpha1.ReasonHostnameNotAllowed
 			text = name + " is not delegated to this Tenant"
 		}

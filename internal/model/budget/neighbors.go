@@ -338,3 +338,27 @@ func restrictsByExpression(r *lb.Route) bool {
 	}
 	return slices.ContainsFunc(r.Hosts, func(v lb.VirtualHost) bool { return !v.Inherited && slices.ContainsFunc(v.Rules, relies) })
 }
+
+// Variants returns the form in which proxies serve each of a tenant's Routes, given which of them the budget has
+// admitted. It measures and decides nothing. A rejected Route keeps only rules that refuse its restricted requests.
+func Variants(admitted, rejected []*lb.Route) map[*lb.Route]*lb.Route {
+	n := newNeighbors()
+	var all []*entry
+	for _, r := range slices.Concat(admitted, rejected) {
+		all = append(all, newEntry(Candidate{Route: r}))
+	}
+	for _, e := range all[:len(admitted)] {
+		n.record(e)
+		n.switchToExpressions(e)
+	}
+	n.requestRestrictingExpressions(all)
+
+	served := map[*lb.Route]*lb.Route{}
+	for _, e := range all[:len(admitted)] {
+		served[e.Route] = n.variantOf(e, withAllInherited).route
+	}
+	for _, e := range all[len(admitted):] {
+		served[e.Route] = refuseRules(n.variantOf(e, withoutInherited).route)
+	}
+	return served
+}
