@@ -204,6 +204,11 @@ func userAnnotation(user syncer.Key) string {
 	return userAnnotationPrefix + hubname.Unique("user", user.String())
 }
 
+// OwnedByService returns the owner for a companion of s that several namespaces use.
+func OwnedByService(s *v1.Service) metav1.OwnerReference {
+	return metav1.OwnerReference{APIVersion: "v1", Kind: "Service", Name: s.Name, UID: s.UID}
+}
+
 // CompanionUsers returns each Request.User that is recorded in a companion, in no particular order.
 func CompanionUsers(companion metav1.Object) (users []syncer.Key) {
 	for annotation, value := range companion.GetAnnotations() {

@@ -64,6 +64,16 @@ type Objects struct {
 	RequeueAfter time.Duration
 }
 
+// Unused returns the Objects that only delete the given ones. The caller must have selected them by origin, and
+// not by name, because their origins are not checked.
+func Unused(objects ...client.Object) Objects {
+	deletions := Objects{Obsolete: objects}
+	for _, o := range objects {
+		deletions.Origins = append(deletions.Origins, hubname.OriginOf(o))
+	}
+	return deletions
+}
+
 // Result is the outcome of applying Objects.
 type Result struct {
 	// InSync is true if Objects.Primary needed no write.

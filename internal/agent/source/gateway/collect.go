@@ -181,6 +181,6 @@ func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error
 	if companion, ok := o.(*v1.Service); ok {
 		return p.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[v1alpha1.LabelCompanionOf])
 	}
-	_, err := p.writer.Apply(ctx, syncer.Objects{Origins: []string{hubname.OriginOf(o)}, Obsolete: []client.Object{o}})
+	_, err := p.writer.Apply(ctx, syncer.Unused(o))
 	return err
 }

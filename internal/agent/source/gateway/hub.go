@@ -62,15 +62,6 @@ func originAnnotations(kind string, o client.Object) map[string]string {
 	}
 }
 
-// owned reports whether the source created a hub object.
-func owned(o client.Object) bool {
-	switch string(v1alpha1.OriginOf(o).Kind) {
-	case graph.KindGateway, graph.KindListenerSet, graph.KindHTTPRoute, graph.KindGRPCRoute, graph.KindTLSRoute, graph.OriginSecret, graph.OriginService:
-		return true
-	}
-	return false
-}
-
 // readHub reads the hub objects that the agent has written for Gateway API, and ignores those of other sources.
 // The result is the current state with which the reconciler compares the desired objects.
 func readHub(ctx context.Context, from client.Reader, namespace string) (*hubState, error) {
@@ -130,7 +121,7 @@ func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, n
 			delete(h.bySubject, id.subject)
 		}
 	}
-	if next == nil || !owned(next) {
+	if next == nil || !hubname.IsForGateways(next) {
 		return
 	}
 

@@ -14,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	v1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 )
 
@@ -129,8 +128,7 @@ func (p *reconcilePass) resolvePort(ctx context.Context, port *resolvedPort) {
 		Origin:     port.origin(),
 		Groups:     p.model.hubState.groupsOf(port.Service),
 		Suffix:     "gateway",
-		// Routes of several namespaces share a companion, so its owner is the Service.
-		Owner: metav1.OwnerReference{APIVersion: "v1", Kind: graph.KindService, Name: port.Service.Name, UID: port.Service.UID},
+		Owner:      routing.OwnedByService(port.Service),
 	}
 
 	var targets routing.Targets

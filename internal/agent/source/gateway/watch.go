@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -37,7 +38,7 @@ func (s *source) requestPassFor(ref graph.ObjectRef) {
 
 // requestPassIfOwned requests a pass that reads an object of the hub again, if it is the source's.
 func (s *source) requestPassIfOwned(o client.Object) {
-	if owned(o) {
+	if hubname.IsForGateways(o) {
 		s.inbox.add(func(changed *changeSet) { changed.hub.Insert(idOf(o)) })
 		s.requestPass()
 	}

@@ -102,11 +102,23 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 		return v1alpha1.RouteBackend{}, nil
 	}
 
-	targetType := b.targetType()
-	targets, err := b.resolve(ctx, name, routing.Request{
+	targets, err := b.resolve(ctx, name, b.newRequest(svc, port))
+	if err != nil {
+		return v1alpha1.RouteBackend{}, err
+	}
+	if targets.Backend.NodePort && targets.Pods == syncer.PodsMissing && len(targets.Problems) == 0 {
+		b.podless = append(b.podless, ref.Name)
+	}
+	b.useTargets(targets)
+	return targets.Backend, nil
+}
+
+// newRequest asks for the targets of a Service port. The Ingress owns the companion, if one is needed.
+func (b *builder) newRequest(svc *v1.Service, port v1.ServicePort) routing.Request {
+	return routing.Request{
 		Service:    svc,
 		Port:       port,
-		TargetType: targetType,
+		TargetType: b.targetType(),
 		Origin:     hubname.OriginFor(kindIngress, b.key),
 		Groups:     b.groups,
 		Suffix:     "ingress",
@@ -116,15 +128,7 @@ func (b *builder) resolveBackend(ctx context.Context, name string, ref networkin
 			Name:       b.ingress.Name,
 			UID:        b.ingress.UID,
 		},
-	})
-	if err != nil {
-		return v1alpha1.RouteBackend{}, err
 	}
-	if targets.Backend.NodePort && targets.Pods == syncer.PodsMissing && len(targets.Problems) == 0 {
-		b.podless = append(b.podless, ref.Name)
-	}
-	b.useTargets(targets)
-	return targets.Backend, nil
 }
 
 // resolve returns the targets for the named backend. It returns none, with a problem, if the backend is behind an

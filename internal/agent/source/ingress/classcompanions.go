@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
@@ -88,7 +89,7 @@ func (r *adapter) classesNeed(ctx context.Context, companion *v1.Service) (bool,
 		return backend.NodePort && slices.ContainsFunc(companion.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort == backend.Port })
 	}
 	for _, route := range routes {
-		if !isForGateways(route) && (routing.WaitsForProxies(route) || slices.ContainsFunc(route.Spec.Backends, usesCompanion)) {
+		if !hubname.IsForGateways(route) && (routing.WaitsForProxies(route) || slices.ContainsFunc(route.Spec.Backends, usesCompanion)) {
 			return true, nil
 		}
 	}

@@ -62,17 +62,6 @@ func isForIngresses(balancer *clusterv1.LoadBalancer) bool {
 	return origin.Kind == v1alpha1.OriginIngresses && balancer.Name == LoadBalancerName(origin.Name)
 }
 
-// isForGateways reports whether a Route or RouteCertificate was written for Gateway API. Its changes leave
-// no garbage for the collector, which would read all Routes to find that out.
-func isForGateways(o client.Object) bool {
-	switch v1alpha1.OriginOf(o).Kind {
-	case v1alpha1.OriginGateway, v1alpha1.OriginListenerSet, v1alpha1.OriginGatewaySecret,
-		v1alpha1.OriginHTTPRoute, v1alpha1.OriginGRPCRoute, v1alpha1.OriginTLSRoute:
-		return true
-	}
-	return false
-}
-
 // controller returns the controller that deletes the hub's LoadBalancers and RouteCertificates that no Route or
 // Ingress needs anymore. Ingresses share these objects, so the deletion of one Ingress cannot decide that.
 func (c *collector) controller() syncer.Controller {
@@ -91,7 +80,7 @@ func (c *collector) controller() syncer.Controller {
 // collectIf returns a Watch that starts a collection after the relevant events, except status updates.
 func collectIf[T syncer.Object](relevant func(syncer.WatchEvent[T]) bool) syncer.Watch {
 	return syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[T]) []syncer.Key {
-		if !relevant(e) || keepsGeneration(e) || isForGateways(e.Object) {
+		if !relevant(e) || keepsGeneration(e) || hubname.IsForGateways(e.Object) {
 			return nil
 		}
 		return []syncer.Key{{Name: collectNow}}
@@ -165,11 +154,7 @@ func (c *collector) Reconcile(ctx context.Context, request reconcile.Request) (r
 	}
 	c.keepReplaced(unused, certificates, routes)
 
-	deletions := syncer.Objects{Obsolete: unused.objects()}
-	for _, obj := range deletions.Obsolete {
-		deletions.Origins = append(deletions.Origins, hubname.OriginOf(obj)) // They were selected by origin, not by name.
-	}
-	_, err = c.writer.Apply(ctx, deletions)
+	_, err = c.writer.Apply(ctx, syncer.Unused(unused.objects()...))
 	return recheck, err
 }
 

@@ -19,7 +19,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	v1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -162,21 +161,8 @@ func (b *builder) resolveNamedService(
 		return v1alpha1.RouteBackend{}, fmt.Sprintf("it leads to Service %s, and %s", key, problem), nil
 	}
 
-	request := routing.Request{
-		Service:    svc,
-		Port:       port,
-		TargetType: b.targetType(),
-		Origin:     hubname.OriginFor(kindIngress, b.key),
-		Groups:     b.groups,
-		Purpose:    " " + name,
-		Suffix:     "ingress",
-		Owner: metav1.OwnerReference{
-			APIVersion: networkingv1.SchemeGroupVersion.String(),
-			Kind:       kindIngress,
-			Name:       b.ingress.Name,
-			UID:        b.ingress.UID,
-		},
-	}
+	request := b.newRequest(svc, port)
+	request.Purpose = " " + name
 	// The cluster's administrator chooses the authenticator of a class, and an Ingress cannot change its settings.
 	chosenByClass := name == ingressnginx.ClassBackend || name == ingressnginx.AuthBackend && ingressnginx.InheritsAuthenticator(b.ingress)
 	if chosenByClass || svc.Namespace != b.key.Namespace {
@@ -193,7 +179,7 @@ func (b *builder) resolveNamedService(
 		if chosenByClass {
 			request.User = classUser()
 		}
-		request.Owner = metav1.OwnerReference{APIVersion: "v1", Kind: kindService, Name: svc.Name, UID: svc.UID}
+		request.Owner = routing.OwnedByService(svc)
 	}
 
 	targets, err := b.resolve(ctx, name, request)

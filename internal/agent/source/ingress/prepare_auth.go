@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // preparePasswords copies the password file that the annotation auth-secret names to a RouteCertificate, for basic
@@ -36,7 +35,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		return err
 	}
 
-	passwords, invalid := secretcopy.PasswordFile(secret, needs.PasswordsAreMap)
+	desired, invalid := secretcopy.Passwords(p.Credentials, hubname.OriginFor(kindSecret, key), secret, needs.PasswordsAreMap)
 	if invalid != nil {
 		p.Refusals["auth-secret"] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
 		if current != nil {
@@ -47,16 +46,6 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 	}
 
 	p.CredentialsVersion = secret.ResourceVersion
-	desired := &v1alpha1.RouteCertificate{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: p.Credentials,
-			Annotations: map[string]string{
-				v1alpha1.AnnotationOrigin:             hubname.OriginFor(kindSecret, key),
-				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
-			},
-		},
-		Spec: v1alpha1.RouteCertificateSpec{Passwords: passwords},
-	}
 	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
 	return nil
 }

@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
@@ -120,38 +119,17 @@ func (m *Graph) convertBasicAuth(p *RoutePolicy) error {
 	name := hubname.Unique("passwords", OriginSecret, key.String())
 	var version string
 	err := m.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
-		if secret != nil {
-			version = secret.ResourceVersion
+		if secret == nil {
+			return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
 		}
-		return copyPasswords(name, key, secret)
+		version = secret.ResourceVersion
+		return secretcopy.Passwords(name, hubname.OriginFor(OriginSecret, key), secret, false)
 	})
 	if err != nil {
 		return fmt.Errorf("the Secret %s %w", key, err)
 	}
 	p.settings.BasicAuth = &v1alpha1.BasicAuth{Realm: auth.Realm, Credentials: name, CredentialsVersion: version}
 	return nil
-}
-
-// copyPasswords returns the RouteCertificate for the Secret with the given key. secret may be nil.
-func copyPasswords(name string, key types.NamespacedName, secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
-	if secret == nil {
-		return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
-	}
-	passwords, err := secretcopy.PasswordFile(secret, false)
-	if err != nil {
-		return nil, err
-	}
-
-	return &v1alpha1.RouteCertificate{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name,
-			Annotations: map[string]string{
-				v1alpha1.AnnotationOrigin:             hubname.OriginFor(OriginSecret, key),
-				v1alpha1.AnnotationCredentialsVersion: secret.ResourceVersion,
-			},
-		},
-		Spec: v1alpha1.RouteCertificateSpec{Passwords: passwords},
-	}, nil
 }
 
 // attachedPolicies holds the RoutePolicies that apply to a Gateway or route.

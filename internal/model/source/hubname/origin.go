@@ -30,3 +30,13 @@ func CopyConsent(to map[string]string, from metav1.Object) {
 		to[v1alpha1.AnnotationMultiCluster] = names
 	}
 }
+
+// IsForGateways reports whether the agent has written a hub object for Gateway API.
+func IsForGateways(o metav1.Object) bool {
+	switch v1alpha1.OriginOf(o).Kind {
+	case v1alpha1.OriginGateway, v1alpha1.OriginListenerSet, v1alpha1.OriginGatewaySecret, v1alpha1.OriginGatewayService,
+		v1alpha1.OriginHTTPRoute, v1alpha1.OriginGRPCRoute, v1alpha1.OriginTLSRoute:
+		return true
+	}
+	return false
+}

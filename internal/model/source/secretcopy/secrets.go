@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -47,6 +48,17 @@ func Trim(object any) (any, error) {
 		}
 	}
 	return secret, nil
+}
+
+// Passwords returns the RouteCertificate for the users in a Secret. See PasswordFile for the arguments and the error.
+func Passwords(name, origin string, secret *v1.Secret, isMap bool) (*v1alpha1.RouteCertificate, error) {
+	file, err := PasswordFile(secret, isMap)
+	if err != nil {
+		return nil, err
+	}
+	copied := newCopy(name, origin, v1alpha1.RouteCertificateSpec{Passwords: file})
+	copied.Annotations[v1alpha1.AnnotationCredentialsVersion] = secret.ResourceVersion
+	return copied, nil
 }
 
 // PasswordFile returns the htpasswd lines that the agent copies to the hub for basic authentication. They come
