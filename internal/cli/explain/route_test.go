@@ -156,7 +156,7 @@ func TestBudgetOfRouteComesFromStatus(t *testing.T) {
 		route := &v1alpha1.Route{Namespace: tenant.NamespaceName(), Name: "web"}
 		route.Spec = v1alpha1.RouteSpec{ClassName: "edge", LoadBalancer: "web", VirtualHosts: []v1alpha1.VirtualHost{{
 			Hostnames: []string{"shop.example.com"},
-			Rules:     []v1alpha1.RouteRule{{Response: &v1alpha1.Response{Status: 200}}},
+			Rules:     []v1alpha1.RouteRule{{Response: &v1alpha1.Response{StatusCode: 200}}},
 		}}}
 		route.Status.Conditions = []metav1.Condition{
 			{Type: clusterv1.ConditionProgrammed, Status: c.status, Reason: c.reason, Message: message},

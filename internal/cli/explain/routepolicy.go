@@ -2,14 +2,16 @@ package explain
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -95,53 +97,19 @@ func policyStage(p *policyv1.RoutePolicy, targets []string) output.Stage {
 	return s
 }
 
-// describePolicy summarizes the settings of a RoutePolicy for one line of an explanation, such as "allows only
-// 10.0.0.0/8, compression".
+// describePolicy lists the settings of a RoutePolicy on one line, as in `allowedSourceRanges=["10.0.0.0/8"]`.
 func describePolicy(spec *policyv1.RoutePolicySpec) string {
-	var settings []string
-	if ranges := spec.AllowedSourceRanges; len(ranges) > 0 {
-		settings = append(settings, "allows only "+strings.Join(ranges, " "))
-	}
-	if ranges := spec.DeniedSourceRanges; len(ranges) > 0 {
-		settings = append(settings, "denies "+strings.Join(ranges, " "))
-	}
-	if spec.BasicAuth != nil {
-		settings = append(settings, "passwords from Secret "+spec.BasicAuth.SecretName)
-	}
-	if spec.ExternalAuth != nil {
-		settings = append(settings, "authentication by Service "+spec.ExternalAuth.BackendRef.Name)
-	}
-	for _, route := range spec.NoAuthRoutes {
-		settings = append(settings, fmt.Sprintf("no authentication for %s %s/%s", route.Kind, route.Namespace, route.Name))
-	}
-	if limits := spec.ClientLimits; limits != nil {
-		addLimit := func(limit int32, unit string) {
-			if limit > 0 {
-				settings = append(settings, fmt.Sprintf("%d %s for each client", limit, unit))
-			}
-		}
-		addLimit(limits.RequestsPerSecond, "requests per second")
-		addLimit(limits.RequestsPerMinute, "requests per minute")
-		addLimit(limits.ConcurrentRequests, "concurrent requests")
-	}
-	if spec.MaxBodyBytes > 0 {
-		settings = append(settings, fmt.Sprintf("bodies up to %d bytes", spec.MaxBodyBytes))
-	}
-	if spec.Affinity != nil {
-		settings = append(settings, "affinity by "+spec.Affinity.HashKey)
-	}
-	if balancing := spec.Balancing; balancing != nil {
-		settings = append(settings, "balancing by "+string(cmp.Or(balancing.Algorithm, v1alpha1.BalancingLeastRequest)))
-		if balancing.SlowStart != nil {
-			settings = append(settings, "a slow start of "+balancing.SlowStart.Duration.String())
-		}
-	}
-	if spec.Compression != nil {
-		settings = append(settings, "compression")
-	}
+	const maxValueBytes = 120
 
-	if len(settings) == 0 {
-		return "no settings"
+	// The spec was decoded from JSON, so neither conversion can fail.
+	encoded, _ := json.Marshal(spec)
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(encoded, &fields)
+	delete(fields, "targetRefs")
+
+	var settings []string
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		settings = append(settings, name+"="+diagnostic.Truncate(string(fields[name]), maxValueBytes))
 	}
-	return strings.Join(settings, ", ")
+	return cmp.Or(strings.Join(settings, ", "), "no settings")
 }

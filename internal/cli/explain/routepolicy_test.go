@@ -38,7 +38,7 @@ func TestHTTPRouteShowsItsPolicies(t *testing.T) {
 	if len(got) != 2 || got[0].State != output.OK || got[1].State != output.Warning {
 		t.Fatalf("got stages %+v, want the route's accepted policy and the Gateway's conflicted one", got)
 	}
-	if !strings.Contains(got[0].Message, "allows only 192.0.2.0/24") {
+	if !strings.Contains(got[0].Message, `allowedSourceRanges=["192.0.2.0/24"]`) {
 		t.Errorf("got message %q, want the policy's settings", got[0].Message)
 	}
 }

@@ -179,7 +179,7 @@ func (c *class) translateProxying() {
 	for _, key := range []string{"proxy-connect-timeout", "proxy-next-upstream-tries"} {
 		c.translate(key, setDefault(key, c.number(key)))
 	}
-	for _, key := range []string{"proxy-cookie-domain", "proxy-cookie-path", "load-balance"} {
+	for _, key := range ingressnginx.ConfigMapKeys() {
 		c.translate(key, setDefault(key, value(key)))
 	}
 

@@ -185,10 +185,7 @@ func (d *desired) addBindingRoute(b *graph.Binding, current *v1alpha1.Route) {
 		used := b.Backends[name]
 		port := d.ports.of(used.Port)
 		d.allow(next, port.origin())
-		out := port.routeBackend()
-		out.Name = name
-		out.TLS = used.TLS
-		out.Balancing = used.Balancing
+		out := routespec.NewBackend(name, used.Settings, port.routeBackend())
 		if b.Route.Kind == graph.KindGRPCRoute && !used.OfPolicy {
 			out.Protocol = graph.GRPCProtocol(out.Protocol)
 		}

@@ -42,8 +42,7 @@ func (b *builder) resolveBackends(ctx context.Context, t *ingressnginx.Result) (
 			continue
 		}
 
-		backend.Name = name
-		t.ConfigureBackend(&backend)
+		backend = t.Backend(name, backend)
 		if backend.NodePort && routespec.AvoidsBusyPods(backend.Balancing) {
 			const format = "The annotation %sload-balance has no effect on Service %s, because kube-proxy chooses the Pod behind " +
 				"a node port; set the annotation %s to Pod on the Service, or join with --tunnel"

@@ -17,11 +17,10 @@ import (
 // Backend is a Service port as a Route uses it.
 type Backend struct {
 	Port *ServicePort
-	TLS  *v1alpha1.BackendTLS
-	// Balancing is from a RoutePolicy, or nil.
-	Balancing *v1alpha1.Balancing
-	// hasBalancedCopy is true if some rules use a copy of the backend with balancing instead.
-	hasBalancedCopy bool
+	// Settings holds all fields of the Route's backend, except for its name and targets.
+	Settings v1alpha1.RouteBackend
+	// hasCopy is true if some rules use a copy of the backend with the settings of a RoutePolicy instead.
+	hasCopy bool
 	// OfPolicy is true for the authenticator of a RoutePolicy, whose protocol does not depend on the route.
 	OfPolicy bool
 }
@@ -104,7 +103,7 @@ func (b *Binding) useBackend(used Backend, traffic visibility) (string, *diagnos
 	tls := tlsPolicy.settings
 	tls.ClientCertificate = b.Gateway.clientCertificate
 	name += "+tls"
-	used.TLS = &tls
+	used.Settings.TLS = &tls
 	b.Backends[name] = used
 	return name, nil
 }

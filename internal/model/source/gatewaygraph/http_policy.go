@@ -2,11 +2,13 @@ package gatewaygraph
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/translate"
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
@@ -67,17 +69,22 @@ func (b *Binding) applyPolicy(rule *v1alpha1.RouteRule, p *RoutePolicy) {
 	}
 	rule.ClientLimits = cmp.Or(rule.ClientLimits, p.settings.ClientLimits)
 	rule.Compression = cmp.Or(rule.Compression, p.settings.Compression)
-	b.applyBalancing(rule, p)
+	b.applyBackendPolicy(rule, p)
 
 	if p.settings.Affinity == nil || rule.Affinity != nil || rule.Redirect != nil {
 		return
 	}
 	if err := b.checkAffinityBackend(rule, "affinity"); err != nil {
-		p.report(b.Gateway, b.Route, diagnostic.Problemf(gwv1.PolicyReasonInvalid,
-			"a rule of %s %s gets all settings but one: %v", b.Route.Kind, keyOf(b.Route), err))
+		b.reportOmittedSetting(p, err)
 		return
 	}
 	rule.Affinity = p.settings.Affinity
+}
+
+// reportOmittedSetting records in the status of p that a rule gets all of its settings but one.
+func (b *Binding) reportOmittedSetting(p *RoutePolicy, cause error) {
+	p.report(b.Gateway, b.Route, diagnostic.Problemf(gwv1.PolicyReasonInvalid,
+		"a rule of %s %s gets all settings but one: %v", b.Route.Kind, keyOf(b.Route), cause))
 }
 
 // allowRanges adds the allow list of a RoutePolicy to rule. A client must pass the lists of all policies, such
@@ -117,4 +124,36 @@ func rangesWithin(inner, outer []string) (within []string) {
 		}
 	}
 	return within
+}
+
+// convertRoutePolicy sets the settings of p, and returns an error if the proxies cannot apply them.
+func (m *Graph) convertRoutePolicy(p *RoutePolicy) error {
+	var allowedErr, deniedErr error
+	p.settings.SourceRanges, allowedErr = canonicalRanges("allowedSourceRanges", p.Spec.AllowedSourceRanges)
+	p.settings.DeniedSourceRanges, deniedErr = canonicalRanges("deniedSourceRanges", p.Spec.DeniedSourceRanges)
+	p.settings.ClientLimits = p.Spec.ClientLimits
+	p.settings.MaxBodyBytes = p.Spec.MaxBodyBytes
+	p.settings.Compression = p.Spec.Compression
+	if affinity := p.Spec.Affinity; affinity != nil {
+		p.settings.Affinity = &v1alpha1.Affinity{HashKey: v1alpha1.Template(affinity.HashKey)}
+	}
+	authErr := firstError(m.convertBasicAuth(p), m.convertPolicyAuth(p))
+
+	sample := withMatch(p.settings, gwv1.HTTPRouteMatch{})
+	sample.Backend = "sample"
+	_, ruleErr := translate.CheckRule(&sample)
+	return firstError(checkPolicyKnown(p.RoutePolicy), allowedErr, deniedErr, authErr, ruleErr)
+}
+
+// canonicalRanges validates the allowed or denied client ranges of a RoutePolicy, and clears their host bits.
+// One invalid entry fails the whole list, because skipping it could admit clients that the policy excludes.
+func canonicalRanges(field string, ranges []string) (canonical []string, err error) {
+	for _, text := range ranges {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil || prefix.Addr().Is4In6() {
+			return nil, fmt.Errorf("%q in spec.%s is not an IPv4 or IPv6 CIDR; correct it", text, field)
+		}
+		canonical = append(canonical, prefix.Masked().String())
+	}
+	return canonical, nil
 }

@@ -1,11 +1,10 @@
 package gatewaygraph
 
-// This file validates RoutePolicies and attaches them to their targets. http_policy.go applies them.
+// This file attaches RoutePolicies to their targets. http_policy.go converts and applies their settings.
 
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -13,7 +12,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
-	"fairlead.dev/fairlead/internal/model/translate"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -73,38 +71,6 @@ func (m *Graph) addRoutePolicy(o *policyv1.RoutePolicy) {
 			m.targetPolicies[target] = append(m.targetPolicies[target], p)
 		}
 	}
-}
-
-// convertRoutePolicy sets the settings of p, and returns an error if the proxies cannot apply them.
-func (m *Graph) convertRoutePolicy(p *RoutePolicy) error {
-	var allowedErr, deniedErr error
-	p.settings.SourceRanges, allowedErr = canonicalRanges("allowedSourceRanges", p.Spec.AllowedSourceRanges)
-	p.settings.DeniedSourceRanges, deniedErr = canonicalRanges("deniedSourceRanges", p.Spec.DeniedSourceRanges)
-	p.settings.ClientLimits = p.Spec.ClientLimits
-	p.settings.MaxBodyBytes = p.Spec.MaxBodyBytes
-	p.settings.Compression = p.Spec.Compression
-	if affinity := p.Spec.Affinity; affinity != nil {
-		p.settings.Affinity = &v1alpha1.Affinity{HashKey: v1alpha1.Template(affinity.HashKey)}
-	}
-	authErr := firstError(m.convertBasicAuth(p), m.convertPolicyAuth(p))
-
-	sample := withMatch(p.settings, gwv1.HTTPRouteMatch{})
-	sample.Backend = "sample"
-	_, ruleErr := translate.CheckRule(&sample)
-	return firstError(checkPolicyKnown(p.RoutePolicy), allowedErr, deniedErr, authErr, ruleErr)
-}
-
-// canonicalRanges validates the allowed or denied client ranges of a RoutePolicy, and clears their host bits.
-// One invalid entry fails the whole list, because skipping it could admit clients that the policy excludes.
-func canonicalRanges(field string, ranges []string) (canonical []string, err error) {
-	for _, text := range ranges {
-		prefix, err := netip.ParsePrefix(text)
-		if err != nil || prefix.Addr().Is4In6() {
-			return nil, fmt.Errorf("%q in spec.%s is not an IPv4 or IPv6 CIDR; correct it", text, field)
-		}
-		canonical = append(canonical, prefix.Masked().String())
-	}
-	return canonical, nil
 }
 
 // convertBasicAuth converts the basicAuth of a RoutePolicy. Proxies cannot read the tenant's Secrets, so it

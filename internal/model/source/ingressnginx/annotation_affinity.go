@@ -46,9 +46,9 @@ func (p *parser) parseAffinity() {
 func (p *parser) parseBalancing() {
 	switch p.takeText("load-balance", loadBalancePattern, "round_robin or ewma") {
 	case "round_robin":
-		p.balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingRoundRobin}
+		p.backend.Balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingRoundRobin}
 	case "ewma":
-		p.balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingLeastRequest}
+		p.backend.Balancing = &v1alpha1.Balancing{Algorithm: v1alpha1.BalancingLeastRequest}
 	}
 }
 

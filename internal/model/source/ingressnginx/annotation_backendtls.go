@@ -51,6 +51,6 @@ func (s *settings) setBackendServerName(args []string) error {
 	if len(args) != 1 || !routespec.IsDNSName(strings.ToLower(args[0])) {
 		return errDirectiveArguments
 	}
-	s.backendServerName = strings.ToLower(args[0])
+	s.backend.ServerName = strings.ToLower(args[0])
 	return nil
 }

@@ -41,7 +41,7 @@ var switchPattern = regexp.MustCompile(`^(on|off)$`)
 
 // parseBuffering must run after parseBackendProtocol.
 func (p *parser) parseBuffering() {
-	isGRPC := p.protocol == v1alpha1.BackendHTTP2 || p.protocol == v1alpha1.BackendHTTP2TLS
+	isGRPC := p.backend.Protocol == v1alpha1.BackendHTTP2 || p.backend.Protocol == v1alpha1.BackendHTTP2TLS
 	p.rule.BufferBody = p.takeText("proxy-request-buffering", switchPattern, `"on" or "off"`) != "off" && !isGRPC
 }
 

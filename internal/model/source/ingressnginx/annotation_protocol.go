@@ -16,13 +16,13 @@ func (p *parser) parseBackendProtocol() {
 
 	switch strings.ToUpper(text) {
 	case "HTTP":
-		p.protocol = v1alpha1.BackendHTTP
+		p.backend.Protocol = v1alpha1.BackendHTTP
 	case "HTTPS":
-		p.protocol = v1alpha1.BackendHTTPS
+		p.backend.Protocol = v1alpha1.BackendHTTPS
 	case "GRPC":
-		p.protocol = v1alpha1.BackendHTTP2
+		p.backend.Protocol = v1alpha1.BackendHTTP2
 	case "GRPCS":
-		p.protocol = v1alpha1.BackendHTTP2TLS
+		p.backend.Protocol = v1alpha1.BackendHTTP2TLS
 	case "FCGI", "AJP":
 		p.problems.Add(clusterv1.ReasonInvalid, "The backends get HTTP because the annotation %sbackend-protocol names an "+
 			"unsupported protocol; put a web server in front of them", Prefix)

@@ -25,7 +25,7 @@ var (
 // and send timeouts, and Fairlead applies the longer one to both. If that lengthens a short read timeout, it
 // records the difference from ingress-nginx.
 func (p *parser) parseTimeouts() {
-	p.connectTimeout = seconds(p.takeSeconds("proxy-connect-timeout", maxConnectSeconds))
+	p.backend.ConnectTimeout = seconds(p.takeSeconds("proxy-connect-timeout", maxConnectSeconds))
 
 	// A rule has one idle timeout for both directions.
 	read := p.takeSeconds("proxy-read-timeout", maxIdleSeconds)

@@ -14,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/regex"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Prefix starts the names of the annotations.
@@ -55,19 +54,14 @@ type settings struct {
 	// lostDenial is true if the server snippet denies paths that no rule can match.
 	lostDenial bool
 
-	// protocol, connectTimeout and balancing apply to all backends. Their zero values select the defaults.
-	protocol       v1alpha1.BackendProtocol
-	connectTimeout *metav1.Duration
-	balancing      *v1alpha1.Balancing
+	// backend has the settings that all backends of the Ingress share.
+	backend v1alpha1.RouteBackend
 
-	// auth and proxySSL refer to other objects. backendTLS is the result of proxySSL; see usePrepared.
-	auth       authSettings
-	proxySSL   proxySSL
-	backendTLS *v1alpha1.BackendTLS
+	// auth and proxySSL refer to other objects. usePrepared turns proxySSL into backend.TLS.
+	auth     authSettings
+	proxySSL proxySSL
 	// inherited holds the kinds of authentication that come from the class.
 	inherited authKinds
-	// backendServerName is for TLS backends that are not verified.
-	backendServerName string
 
 	clientAuth clientAuthSettings
 	// cipherSuites is nil for those of the class.
@@ -173,14 +167,17 @@ func parseInClass(annotations map[string]string, class ingressv1.IngressClassPar
 	p.parseAuthCA(authCASecret(annotations))
 	p.applyClass(class)
 	p.parseAffinity()
-	p.parseBalancing()
 	p.parseBackendTLS()
 	p.parseCanary()
 	p.parseDenyList()
 	p.parseClientLimits()
 	p.parseAliases()
 	p.parseUpstreamHeaders()
-	p.parseResponseRewrites()
+	for _, row := range annotationTable {
+		if row.parse != nil {
+			row.parse(p)
+		}
+	}
 
 	// These features build on the ones above, and on each other, so their order matters.
 	p.parseSnippets()

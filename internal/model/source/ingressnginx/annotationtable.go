@@ -23,6 +23,10 @@ const (
 type annotationRow struct {
 	class annotationClass
 	names []string
+	// parse takes supported annotations that no other feature depends on. parseInClass lists the other parsers.
+	parse func(*parser)
+	// configMapKeys holds the names that ingress-nginx's ConfigMap has too, with the same values.
+	configMapKeys []string
 	// note is for the reference. For the last two classes, it is a clause that says what is lost, and events show it too.
 	note string
 	// harmlessValues are in lower case.
@@ -47,6 +51,15 @@ func lookUpAnnotation(name string) annotationRow {
 		}
 	}
 	return annotationRow{}
+}
+
+// ConfigMapKeys returns the keys of ingress-nginx's ConfigMap that only set the default of the annotation with the
+// same name.
+func ConfigMapKeys() (keys []string) {
+	for _, row := range annotationTable {
+		keys = append(keys, row.configMapKeys...)
+	}
+	return keys
 }
 
 func (r annotationRow) isHarmless(value string) bool {
@@ -74,9 +87,11 @@ var annotationTable = []annotationRow{
 		note:  "consistent hashing",
 	},
 	{
-		class: annotationSupported,
-		names: []string{"load-balance"},
-		note:  "`round_robin`, or `ewma` for least request; both need [Pod targets](../guides/balancing.md)",
+		class:         annotationSupported,
+		names:         []string{"load-balance"},
+		parse:         (*parser).parseBalancing,
+		configMapKeys: []string{"load-balance"},
+		note:          "`round_robin`, or `ewma` for least request; both need [Pod targets](../guides/balancing.md)",
 	},
 	{
 		class: annotationSupported,
@@ -84,9 +99,11 @@ var annotationTable = []annotationRow{
 		note:  "[names of cipher suites](../guides/tls-versions.md#cipher-suites), without keywords such as `HIGH`",
 	},
 	{
-		class: annotationSupported,
-		names: []string{"proxy-redirect-from", "proxy-redirect-to", "proxy-cookie-domain", "proxy-cookie-path"},
-		note:  "[a backend's redirects and cookies](ingress.md#redirects-and-cookies-of-backends)",
+		class:         annotationSupported,
+		names:         []string{"proxy-redirect-from", "proxy-redirect-to", "proxy-cookie-domain", "proxy-cookie-path"},
+		parse:         (*parser).parseResponseRewrites,
+		configMapKeys: []string{"proxy-cookie-domain", "proxy-cookie-path"},
+		note:          "[a backend's redirects and cookies](ingress.md#redirects-and-cookies-of-backends)",
 	},
 	{
 		class: annotationSupported,

@@ -48,8 +48,8 @@ func TestUnverifiedBackendsGetAServerName(t *testing.T) {
 		{"proxy-ssl-server-name=on", "proxy-ssl-name=B.test"},
 		{"configuration-snippet=proxy_ssl_server_name on; proxy_ssl_name b.test;"},
 	} {
-		if s := parseAnnotations(newIngress(lines...).Annotations); s.backendServerName != "b.test" || len(s.problems) > 0 {
-			t.Errorf("%q: got %q with %v", lines, s.backendServerName, s.problems)
+		if s := parseAnnotations(newIngress(lines...).Annotations); s.backend.ServerName != "b.test" || len(s.problems) > 0 {
+			t.Errorf("%q: got %q with %v", lines, s.backend.ServerName, s.problems)
 		}
 	}
 }

@@ -23,8 +23,9 @@
 // # Adding an annotation
 //
 //  1. Classify it in annotationtable.go, which also generates the reference.
-//  2. Parse it in the annotation_*.go of its feature, and call that from parseInClass. Put what all
-//     rules share into settings.rule, so that canaries and redirects inherit it.
+//  2. Parse it in the annotation_*.go of its feature, and name that method in its row. If another
+//     feature depends on it, call it from parseInClass instead. Put what all rules share into settings.rule,
+//     so that canaries and redirects inherit it, and what all backends share into settings.backend.
 //  3. If it names another object, add that to Needs, Prepared and references.go, and read it in a step
 //     of prepare in package ingress.
 //  4. Add a case to test/golden/cases.

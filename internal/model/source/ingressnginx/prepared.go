@@ -109,7 +109,7 @@ func (s *settings) usePrepared(p Prepared) {
 	if s.rule.ExternalAuth != nil && p.AuthByRule {
 		s.rule.ExternalAuth.Backend = ""
 	}
-	s.backendTLS = p.BackendTLS
+	s.backend.TLS = p.BackendTLS
 	for _, name := range slices.Sorted(maps.Keys(p.Refusals)) {
 		s.reject(name, p.Refusals[name])
 	}

@@ -123,7 +123,7 @@ func placeholderBackends(t *Result) (backends []v1alpha1.RouteBackend) {
 
 	for _, name := range sets.List(names) {
 		backend := v1alpha1.RouteBackend{Name: name}
-		t.ConfigureBackend(&backend)
+		backend = t.Backend(backend.Name, backend)
 		backends = append(backends, backend)
 	}
 	return backends

@@ -44,20 +44,15 @@ func Translate(in Input) *Result {
 	}
 }
 
-// ConfigureBackend applies the annotations about connections to backends, such as backend-protocol,
-// load-balance and proxy-ssl-verify. The controller calls it for the backend that it has resolved for each of
-// r.Services.
-func (r *Result) ConfigureBackend(backend *v1alpha1.RouteBackend) {
-	t := r.translation
-	backend.ConnectTimeout = t.connectTimeout
-	backend.Balancing = t.balancing
-	if t.protocol != "" {
-		backend.Protocol = t.protocol
+// Backend returns the Route's backend for one of r.Services, given its targets. It has the settings of annotations
+// such as backend-protocol, load-balance and proxy-ssl-verify.
+func (r *Result) Backend(name string, targets v1alpha1.RouteBackend) v1alpha1.RouteBackend {
+	backend := routespec.NewBackend(name, r.translation.backend, targets)
+	if backend.Protocol != v1alpha1.BackendHTTPS && backend.Protocol != v1alpha1.BackendHTTP2TLS {
+		backend.TLS = nil
+		backend.ServerName = ""
 	}
-	if backend.Protocol == v1alpha1.BackendHTTPS || backend.Protocol == v1alpha1.BackendHTTP2TLS {
-		backend.TLS = t.backendTLS
-		backend.ServerName = t.backendServerName
-	}
+	return backend
 }
 
 // BorrowedBackends returns copies of the main Ingress's backends for a canary in another namespace, whose rules send

@@ -194,7 +194,7 @@ func TestParseAnnotations(t *testing.T) {
 		CORS: &v1alpha1.CORS{
 			Style: v1alpha1.CORSIngress, AllowOrigins: []string{"*"}, AllowMethods: "GET", AllowHeaders: "X-A", AllowCredentials: true, MaxAgeSeconds: 60,
 		}}
-	if !equality.Semantic.DeepEqual(got.rule, want) || got.protocol != v1alpha1.BackendHTTP2TLS || got.connectTimeout.Duration != 3*time.Second || reasons(got.problems) != "SettingIgnored" {
+	if !equality.Semantic.DeepEqual(got.rule, want) || got.backend.Protocol != v1alpha1.BackendHTTP2TLS || got.backend.ConnectTimeout.Duration != 3*time.Second || reasons(got.problems) != "SettingIgnored" {
 		t.Errorf("got %+v with CORS %+v", got, got.rule.CORS)
 	}
 }

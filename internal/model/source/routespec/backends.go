@@ -1,6 +1,7 @@
 package routespec
 
 import (
+	"cmp"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -88,4 +89,18 @@ func NoTargets() map[string]string { return map[string]string{v1alpha1.LabelPods
 // WithoutTargets returns a backend without a name whose requests get status 503.
 func WithoutTargets(port int32) v1alpha1.RouteBackend {
 	return v1alpha1.RouteBackend{Selector: NoTargets(), Port: port}
+}
+
+// NewBackend combines the settings that an Ingress or route has for a backend with the targets that the agent has
+// found for it. Only the fields below describe targets, so a new setting needs no code on its way to the Route.
+func NewBackend(name string, settings, targets v1alpha1.RouteBackend) v1alpha1.RouteBackend {
+	backend := settings
+	backend.Name = name
+	backend.Selector = targets.Selector
+	backend.Port = targets.Port
+	backend.IPFamily = targets.IPFamily
+	backend.NodePort = targets.NodePort
+	backend.SkipProbes = targets.SkipProbes
+	backend.Protocol = cmp.Or(settings.Protocol, targets.Protocol)
+	return backend
 }
