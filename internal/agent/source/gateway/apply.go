@@ -16,33 +16,33 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// apply calls write for each hub object that this run of the reconciler (pass) must create, update or delete.
+// apply calls write for each hub object that this reconcile must create, update or delete.
 // RouteCertificates and TargetGroups go first, because LoadBalancers and Routes refer to them. If the time runs
-// out before all of those were attempted, the rest waits for the next pass.
-func (p *reconcilePass) apply(ctx context.Context, write func(*reconcilePass, context.Context, syncer.Change)) {
-	dependencies := p.dependencyChanges()
-	routeChanges := p.orderRouteChanges(slices.Concat(p.obsoleteRouteChanges(), p.routeChanges()))
-	changes := slices.Concat(p.obsoleteLoadBalancerChanges(), p.loadBalancerChanges(), routeChanges)
+// out before all of those were attempted, the rest waits for the next reconcile.
+func (rec *reconciliation) apply(ctx context.Context, write func(*reconciliation, context.Context, syncer.Change)) {
+	dependencies := rec.dependencyChanges()
+	routeChanges := rec.orderRouteChanges(slices.Concat(rec.obsoleteRouteChanges(), rec.routeChanges()))
+	changes := slices.Concat(rec.obsoleteLoadBalancerChanges(), rec.loadBalancerChanges(), routeChanges)
 
 	needed := sets.New[objectID]()
 	for _, change := range slices.Concat(dependencies, changes) {
 		needed.Insert(changeID(change))
 	}
-	p.retries.Retain(func(id objectID) bool { return needed.Has(id) || !p.model.Affected.Has(id.subject) })
+	rec.retries.Retain(func(id objectID) bool { return needed.Has(id) || !rec.model.Affected.Has(id.owner) })
 
-	attemptedAll := inParallel(ctx, p, writeTasks(dependencies), write)
+	attemptedAll := inParallel(ctx, rec, writeTasks(dependencies), write)
 	if !attemptedAll {
 		for _, change := range changes {
-			p.about(changeID(change).subject).outcome.leaveToNextPass()
+			rec.forObject(changeID(change).owner).outcome.requeueNow()
 		}
 		return
 	}
-	inParallel(ctx, p, writeTasks(changes), write)
+	inParallel(ctx, rec, writeTasks(changes), write)
 }
 
 func writeTasks(changes []syncer.Change) (tasks []task[syncer.Change]) {
 	for _, change := range changes {
-		tasks = append(tasks, task[syncer.Change]{changeID(change).subject, change})
+		tasks = append(tasks, task[syncer.Change]{changeID(change).owner, change})
 	}
 	return tasks
 }
@@ -57,30 +57,30 @@ func changeID(change syncer.Change) objectID {
 // writeUnlessWaiting makes a change in the hub, unless the hub has rejected the same change and its retry is
 // not due. One reconciler handles all Gateway API objects, so any event would otherwise repeat the rejected
 // write.
-func (p *reconcilePass) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
+func (rec *reconciliation) writeUnlessWaiting(ctx context.Context, change syncer.Change) {
 	id := changeID(change)
-	if wait := p.retries.Remaining(id, change); wait > 0 {
-		p.outcome.requeue(wait)
+	if wait := rec.retries.Remaining(id, change); wait > 0 {
+		rec.outcome.requeue(wait)
 		return
 	}
 
-	err := p.write(ctx, change)
+	err := rec.write(ctx, change)
 	if err == nil {
-		p.retries.Forget(id)
+		rec.retries.Forget(id)
 		return
 	}
-	retry := p.retries.Record(id, &change, err)
+	retry := rec.retries.Record(id, &change, err)
 	if retry.After > 0 {
-		p.outcome.requeue(retry.After)
+		rec.outcome.requeue(retry.After)
 	} else {
-		p.outcome.fail(err)
+		rec.outcome.fail(err)
 	}
 }
 
 // write creates, updates or deletes one hub object. If the hub rejects an edit that tightens access to a Route, it
 // writes the fallback: the current Route without the access that the edit takes away.
-func (p *reconcilePass) write(ctx context.Context, change syncer.Change) error {
-	objects := syncer.Objects{Primary: &change, Origins: p.desired.origins[change.Desired]}
+func (rec *reconciliation) write(ctx context.Context, change syncer.Change) error {
+	objects := syncer.Objects{Primary: &change, Origins: rec.desired.origins[change.Desired]}
 	if change.Desired == nil {
 		objects.Origins = []string{hubname.OriginOf(change.Current)} // Obsolete objects are selected by origin, not by name.
 	}
@@ -93,21 +93,21 @@ func (p *reconcilePass) write(ctx context.Context, change syncer.Change) error {
 		}
 	}
 
-	result, err := p.writer.Apply(ctx, objects)
+	result, err := rec.writer.Apply(ctx, objects)
 	if result.Changed || syncer.IgnorePermanent(err) != nil {
-		p.outcome.markIncomplete()
+		rec.outcome.markIncomplete()
 	}
-	p.outcome.requeue(result.RequeueAfter)
+	rec.outcome.requeue(result.RequeueAfter)
 	return err
 }
 
 // dependencyChanges returns the changes to RouteCertificates and TargetGroups.
-func (p *reconcilePass) dependencyChanges() (changes []syncer.Change) {
-	for name := range p.model.CertificateUsers {
-		changes = append(changes, syncer.Change{Desired: p.model.Certificates[name], Current: p.model.hubState.Certificates[name]})
+func (rec *reconciliation) dependencyChanges() (changes []syncer.Change) {
+	for name := range rec.model.CertificateUsers {
+		changes = append(changes, syncer.Change{Desired: rec.model.Certificates[name], Current: rec.model.hubState.Certificates[name]})
 	}
-	for key := range p.model.AffectedServices() {
-		for _, port := range p.ports[key] {
+	for key := range rec.model.AffectedServices() {
+		for _, port := range rec.ports[key] {
 			changes = append(changes, port.Changes...)
 		}
 	}
@@ -116,16 +116,16 @@ func (p *reconcilePass) dependencyChanges() (changes []syncer.Change) {
 
 // loadBalancerChanges returns the writes for the Gateways' LoadBalancers. It omits an update that waits for a
 // backend, unless that update refuses connections which are forwarded now.
-func (p *reconcilePass) loadBalancerChanges() (changes []syncer.Change) {
-	for _, g := range p.model.Gateways {
-		next := p.desired.loadBalancers[g.HubID()]
+func (rec *reconciliation) loadBalancerChanges() (changes []syncer.Change) {
+	for _, g := range rec.model.Gateways {
+		next := rec.desired.loadBalancers[g.HubID()]
 		if next == nil {
 			continue
 		}
 
 		if g.IsLosingLoadBalancer() {
-			changes = append(changes, p.removalChanges(g)...)
-		} else if !p.desired.isPostponed(next) || tightensLoadBalancer(g.Current, next) {
+			changes = append(changes, rec.removalChanges(g)...)
+		} else if !rec.desired.isPostponed(next) || tightensLoadBalancer(g.Current, next) {
 			changes = append(changes, syncer.Change{Desired: next, Current: g.Current})
 		}
 	}
@@ -135,10 +135,10 @@ func (p *reconcilePass) loadBalancerChanges() (changes []syncer.Change) {
 // removalChanges returns the next step in replacing a Gateway's LoadBalancer, usually because its class has changed.
 // The deletion waits until the Gateway's status shows no address, because the new LoadBalancer would request that
 // address again. If the edit also restricts access, the old LoadBalancer loses its ports in the meantime.
-func (p *reconcilePass) removalChanges(g *graph.Gateway) []syncer.Change {
-	_, wait, stale := p.statusWrites.Pending(g.GetUID(), g.Object)
+func (rec *reconciliation) removalChanges(g *graph.Gateway) []syncer.Change {
+	_, wait, stale := rec.statusWrites.Pending(g.GetUID(), g.Object)
 	if stale {
-		p.outcome.requeue(wait)
+		rec.outcome.requeue(wait)
 	}
 	mayShowAddress := stale || len(g.Status.Addresses) > 0
 	if !mayShowAddress || g.Current.DeletionTimestamp != nil {
@@ -147,16 +147,16 @@ func (p *reconcilePass) removalChanges(g *graph.Gateway) []syncer.Change {
 
 	request := g.ClassRequest
 	becomesInternal := request != nil && request.InternalBy() != "" && !request.Produced(lbclass.CurrentOf(g.Current))
-	if becomesInternal || tightensLoadBalancer(g.Current, p.desired.loadBalancers[g.HubID()]) {
+	if becomesInternal || tightensLoadBalancer(g.Current, rec.desired.loadBalancers[g.HubID()]) {
 		return []syncer.Change{{Desired: withoutPorts(g.Current), Current: g.Current}}
 	}
 	return nil
 }
 
-func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
-	for id, next := range p.desired.routes {
-		current := graph.FindOwn(p.model.hubState.routes, id)
-		if !p.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
+func (rec *reconciliation) routeChanges() (changes []syncer.Change) {
+	for id, next := range rec.desired.routes {
+		current := graph.FindOwn(rec.model.hubState.routes, id)
+		if !rec.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
 		}
 	}
@@ -165,11 +165,11 @@ func (p *reconcilePass) routeChanges() (changes []syncer.Change) {
 
 // obsoleteRouteChanges returns deletions for the hub's Routes that are no longer desired; a Change without
 // Desired deletes. It looks only at the objects that this reconcile recomputed (model.affected), because
-// p.desired lacks the Routes of all others.
-func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
-	for subject := range p.model.Affected {
-		for _, current := range hubObjectsOf[*v1alpha1.Route](p.model.hubState, subject) {
-			if p.desired.routes[graph.HubIDOf(current)] == nil {
+// rec.desired lacks the Routes of all others.
+func (rec *reconciliation) obsoleteRouteChanges() (changes []syncer.Change) {
+	for ref := range rec.model.Affected {
+		for _, current := range hubObjectsOf[*v1alpha1.Route](rec.model.hubState, ref) {
+			if rec.desired.routes[graph.HubIDOf(current)] == nil {
 				changes = append(changes, syncer.Change{Current: current})
 			}
 		}
@@ -180,14 +180,14 @@ func (p *reconcilePass) obsoleteRouteChanges() (changes []syncer.Change) {
 // obsoleteLoadBalancerChanges deletes the LoadBalancers that the model does not need. If a Gateway has
 // vanished without an observed deletion, its cluster may have been restored from a backup. Its
 // LoadBalancer then loses its ports, but keeps its address for the retention period.
-func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
-	for _, current := range p.model.hubState.LoadBalancers {
-		if p.desired.loadBalancers[graph.HubIDOf(current)] != nil || current.DeletionTimestamp != nil {
+func (rec *reconciliation) obsoleteLoadBalancerChanges() (changes []syncer.Change) {
+	for _, current := range rec.model.hubState.LoadBalancers {
+		if rec.desired.loadBalancers[graph.HubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
 		}
 		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{
 			Absent:      true,
-			Deleted:     p.isAbandoned(current),
+			Deleted:     rec.isAbandoned(current),
 			RetainUntil: current.Annotations[v1alpha1.AnnotationRetainUntil],
 			Now:         time.Now(),
 		})
@@ -199,17 +199,17 @@ func (p *reconcilePass) obsoleteLoadBalancerChanges() (changes []syncer.Change) 
 		retained := withoutPorts(current)
 		retained.Annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 		changes = append(changes, syncer.Change{Desired: retained, Current: current})
-		p.outcome.requeue(syncer.RetentionPollInterval)
+		rec.outcome.requeue(syncer.RetentionPollInterval)
 	}
 	return changes
 }
 
 // isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
-func (p *reconcilePass) isAbandoned(l *clusterv1.LoadBalancer) bool {
+func (rec *reconciliation) isAbandoned(l *clusterv1.LoadBalancer) bool {
 	key, _ := hubname.OriginKey(graph.KindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
-	stillExists := p.model.Configuration[graph.ObjectRef{graph.KindGateway, key}] != nil
-	seenDeleted := p.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
+	stillExists := rec.model.Configuration[graph.ObjectRef{graph.KindGateway, key}] != nil
+	seenDeleted := rec.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
 	wasNotServed := len(l.Spec.Ports) == 0 && l.Annotations[v1alpha1.AnnotationRetainUntil] == ""
 	return stillExists || seenDeleted || wasNotServed
 }

@@ -54,13 +54,13 @@ func (s *source) listCompanions(ctx context.Context, original string) (map[synce
 // collect deletes the RouteCertificates, TargetGroups and companions (extra NodePort Services) that Gateways
 // and routes no longer need. A proxy may still use them through an older Route, so it waits until they have
 // been unused for unusedPeriod, and the proxies have applied all Routes.
-func (p *reconcilePass) collect(ctx context.Context) {
-	expired := p.trackUnused(allGateways, p.model.unusedByGateways())
-	for subject := range p.model.Affected {
-		if subject.Kind == graph.KindService {
-			unused, err := p.unusedByService(ctx, subject)
-			p.about(subject).outcome.fail(err)
-			expired = append(expired, p.trackUnused(subject, unused)...)
+func (rec *reconciliation) collect(ctx context.Context) {
+	expired := rec.trackUnused(allGateways, rec.model.unusedByGateways())
+	for ref := range rec.model.Affected {
+		if ref.Kind == graph.KindService {
+			unused, err := rec.unusedByService(ctx, ref)
+			rec.forObject(ref).outcome.fail(err)
+			expired = append(expired, rec.trackUnused(ref, unused)...)
 		}
 	}
 	if len(expired) == 0 {
@@ -68,33 +68,33 @@ func (p *reconcilePass) collect(ctx context.Context) {
 	}
 
 	// A proxy that has not applied a Route may still use its previous backends.
-	if p.agenda.isIncomplete() || p.model.hubState.waitsForProxies() {
+	if rec.requeues.isIncomplete() || rec.model.hubState.waitsForProxies() {
 		for _, t := range expired {
-			p.about(t.subject).outcome.requeue(syncer.DeletionPollInterval)
+			rec.forObject(t.ref).outcome.requeue(syncer.DeletionPollInterval)
 		}
 		return
 	}
-	inParallel(ctx, p, expired, func(p *reconcilePass, ctx context.Context, o client.Object) {
-		p.outcome.fail(p.deleteUnused(ctx, o))
+	inParallel(ctx, rec, expired, func(rec *reconciliation, ctx context.Context, o client.Object) {
+		rec.outcome.fail(rec.deleteUnused(ctx, o))
 	})
 }
 
 // unusedByService returns the TargetGroups and companions (extra NodePort Services) that the agent created for
-// the backend Service subject, and that no route needs anymore. collect deletes them after a delay.
-func (p *reconcilePass) unusedByService(ctx context.Context, subject graph.ObjectRef) (unused []client.Object, err error) {
+// the backend Service ref, and that no route needs anymore. collect deletes them after a delay.
+func (rec *reconciliation) unusedByService(ctx context.Context, ref graph.ObjectRef) (unused []client.Object, err error) {
 	podSets := sets.New[string]()
 	companionNames := sets.New[string]()
-	for _, port := range p.ports[subject.Key] {
+	for _, port := range rec.ports[ref.Key] {
 		podSets.Insert(port.PodSet)
 		companionNames.Insert(port.Companion)
 	}
 
-	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](p.model.hubState, subject) {
+	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](rec.model.hubState, ref) {
 		if !podSets.Has(group.Labels[v1alpha1.LabelPods]) {
 			unused = append(unused, group)
 		}
 	}
-	companions, err := p.listCompanions(ctx, subject.Key.String())
+	companions, err := rec.listCompanions(ctx, ref.Key.String())
 	for _, companion := range companions {
 		if !companionNames.Has(companion.Name) {
 			unused = append(unused, companion)
@@ -141,27 +141,27 @@ func (h *hubState) certificatesInRoutes() sets.Set[string] {
 	return names
 }
 
-// trackUnused records since when each of a subject's objects has been unused. It returns those that have been
-// unused for unusedPeriod and can be deleted, and requeues the subject for the others.
-func (p *reconcilePass) trackUnused(subject graph.ObjectRef, unused []client.Object) (expired []task[client.Object]) {
+// trackUnused records since when each of the objects that belong to ref has been unused. It returns those that have been
+// unused for unusedPeriod and can be deleted, and requeues ref for the others.
+func (rec *reconciliation) trackUnused(ref graph.ObjectRef, unused []client.Object) (expired []task[client.Object]) {
 	if len(unused) == 0 {
-		delete(p.unusedSince, subject)
+		delete(rec.unusedSince, ref)
 		return nil
 	}
 
-	previous := p.unusedSince[subject]
-	p.unusedSince[subject] = map[types.UID]time.Time{}
+	previous := rec.unusedSince[ref]
+	rec.unusedSince[ref] = map[types.UID]time.Time{}
 	for _, o := range unused {
 		since, known := previous[o.GetUID()]
 		if !known {
 			since = time.Now()
 		}
-		p.unusedSince[subject][o.GetUID()] = since
+		rec.unusedSince[ref][o.GetUID()] = since
 
 		if wait := unusedPeriod - time.Since(since); wait > 0 {
-			p.about(subject).outcome.requeue(wait)
+			rec.forObject(ref).outcome.requeue(wait)
 		} else {
-			expired = append(expired, task[client.Object]{subject, o})
+			expired = append(expired, task[client.Object]{ref, o})
 		}
 	}
 	return expired
@@ -177,10 +177,10 @@ func (h *hubState) waitsForProxies() bool {
 	return false
 }
 
-func (p *reconcilePass) deleteUnused(ctx context.Context, o client.Object) error {
+func (rec *reconciliation) deleteUnused(ctx context.Context, o client.Object) error {
 	if companion, ok := o.(*v1.Service); ok {
-		return p.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[v1alpha1.LabelCompanionOf])
+		return rec.resolver.Release(ctx, keyOf(companion), graph.KindService, companion.Labels[v1alpha1.LabelCompanionOf])
 	}
-	_, err := p.writer.Apply(ctx, syncer.Unused(o))
+	_, err := rec.writer.Apply(ctx, syncer.Unused(o))
 	return err
 }

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// desired holds the LoadBalancers and Routes that the subjects of a pass need.
+// desired holds the LoadBalancers and Routes that the affected objects need.
 type desired struct {
 	loadBalancers map[graph.HubID]*clusterv1.LoadBalancer
 	routes        map[graph.HubID]*v1alpha1.Route
@@ -38,7 +38,7 @@ type desired struct {
 	ports        resolvedPorts
 	// currentRoutes holds the Routes in the hub, by name.
 	currentRoutes map[string]*v1alpha1.Route
-	// earlier is from the previous passes.
+	// earlier is from the previous reconciles.
 	earlier postponements
 }
 
@@ -209,7 +209,7 @@ func (d *desired) addBindingRoute(b *graph.Binding, current *v1alpha1.Route) {
 }
 
 // isInUse reports whether a Route in the hub already sends requests to the node port of port. Another Route then need
-// not wait for that node port to open. The result is cached for the pass.
+// not wait for that node port to open. The result is cached for the reconcile.
 func (d *desired) isInUse(port *resolvedPort) bool {
 	if inUse, known := d.inUse[port]; known {
 		return inUse

@@ -69,7 +69,7 @@ func (s *source) discover(ctx context.Context, c cache.Cache) {
 }
 
 // refresh checks which Gateway API CRDs are installed, starts and stops the watches for them, and stores the result
-// in current and s.installed. While only some of the installed kinds are cached, passes stop and the hub keeps its
+// in current and s.installed. While only some of the installed kinds are cached, reconciles stop and the hub keeps its
 // configuration, so that no route is served without its policies.
 func (s *source) refresh(ctx context.Context, c cache.Cache, current *installation) error {
 	if err := s.discardChangedKinds(ctx, c, current); err != nil {
@@ -153,13 +153,13 @@ func (s *source) publish(current installation) {
 		s.Log.Warn("found an unsupported Gateway API CRD", "problem", problem)
 	}
 	s.installed.Store(&current)
-	s.requestRebuild()
+	s.enqueueRebuild()
 }
 
-// stopWatching waits for the running pass, whose reads would start the informer again.
+// stopWatching waits for the running reconcile, whose reads would start the informer again.
 func (s *source) stopWatching(ctx context.Context, c cache.Cache, kind graph.Kind) error {
-	s.passMu.Lock()
-	defer s.passMu.Unlock()
+	s.reconcileMu.Lock()
+	defer s.reconcileMu.Unlock()
 	s.Log.Info("no longer watching Gateway API objects", "kind", kind.Name)
 	return c.RemoveInformer(ctx, kind.Object)
 }
@@ -212,7 +212,7 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 		// A cluster without Gateway API needs no cache of these.
 		for name, object := range map[string]client.Object{graph.KindConfigMap: &v1.ConfigMap{}, graph.KindNamespace: &v1.Namespace{}} {
 			err := watch(ctx, c, object, func(o client.Object, _ syncer.EventType) {
-				s.requestPassIfReferenced(graph.ObjectRef{name, keyOf(o)})
+				s.enqueueIfReferenced(graph.ObjectRef{name, keyOf(o)})
 			})
 			if err != nil {
 				return err
@@ -229,7 +229,7 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 		if event != syncer.Updated {
 			s.statusWrites.Forget(o.GetUID())
 		}
-		s.requestPassFor(graph.ObjectRef{kind.Name, keyOf(o)})
+		s.enqueueObject(graph.ObjectRef{kind.Name, keyOf(o)})
 	})
 }
 

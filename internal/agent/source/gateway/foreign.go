@@ -58,7 +58,7 @@ func (s *source) refreshForeignPolicies(ctx context.Context, byKind map[string][
 
 	previous := ptr.Deref(s.foreignPolicies.Swap(&all), nil)
 	if !reflect.DeepEqual(previous, all) {
-		s.requestRebuild()
+		s.enqueueRebuild()
 	}
 }
 

@@ -22,24 +22,25 @@ type hubState struct {
 	graph.HubObjects
 	routes map[string]*v1alpha1.Route
 	groups map[string]*v1alpha1.TargetGroup
-	// bySubject holds the same objects by their subject.
-	bySubject map[graph.ObjectRef]map[objectID]client.Object
+	// byOwner holds the same objects by the result of ownerOf.
+	byOwner map[graph.ObjectRef]map[objectID]client.Object
 }
 
 // objectID identifies an object in the hub.
 type objectID struct {
-	kind    reflect.Type
-	name    string
-	subject graph.ObjectRef
+	kind reflect.Type
+	name string
+	// owner is the result of ownerOf.
+	owner graph.ObjectRef
 }
 
 func idOf(o client.Object) objectID {
-	return objectID{reflect.TypeOf(o), o.GetName(), subjectOf(o)}
+	return objectID{reflect.TypeOf(o), o.GetName(), ownerOf(o)}
 }
 
-// subjectOf returns the tenant object (subject) under which passes write and delete a hub object: the route for its
+// ownerOf returns the tenant object whose changes make the agent write or delete a hub object: the route for its
 // Route, the Service for its TargetGroups, and allGateways for everything else.
-func subjectOf(o client.Object) graph.ObjectRef {
+func ownerOf(o client.Object) graph.ObjectRef {
 	origin := v1alpha1.OriginOf(o)
 	kind := string(origin.Kind)
 	switch o.(type) {
@@ -70,9 +71,9 @@ func readHub(ctx context.Context, from client.Reader, namespace string) (*hubSta
 			LoadBalancers: map[string]*clusterv1.LoadBalancer{},
 			Certificates:  map[string]*v1alpha1.RouteCertificate{},
 		},
-		routes:    map[string]*v1alpha1.Route{},
-		groups:    map[string]*v1alpha1.TargetGroup{},
-		bySubject: map[graph.ObjectRef]map[objectID]client.Object{},
+		routes:  map[string]*v1alpha1.Route{},
+		groups:  map[string]*v1alpha1.TargetGroup{},
+		byOwner: map[graph.ObjectRef]map[objectID]client.Object{},
 	}
 	return hub, errors.Join(
 		listOwned(ctx, from, namespace, &clusterv1.LoadBalancerList{}, hub),
@@ -110,15 +111,15 @@ func (h *hubState) replace(id objectID, next client.Object) {
 }
 
 // replaceIn stores one hub object in the agent's record of what it wrote for Gateway API, or removes it if next
-// is nil or belongs to another source. It also updates h.bySubject, with which a reconcile finds the hub
+// is nil or belongs to another source. It also updates h.byOwner, with which a reconcile finds the hub
 // objects of only the tenant objects that it recomputes.
 func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, next client.Object) {
 	if previous, exists := byName[name]; exists {
 		id := idOf(previous)
 		delete(byName, name)
-		delete(h.bySubject[id.subject], id)
-		if len(h.bySubject[id.subject]) == 0 {
-			delete(h.bySubject, id.subject)
+		delete(h.byOwner[id.owner], id)
+		if len(h.byOwner[id.owner]) == 0 {
+			delete(h.byOwner, id.owner)
 		}
 	}
 	if next == nil || !hubname.IsForGateways(next) {
@@ -127,15 +128,15 @@ func replaceIn[T client.Object](h *hubState, byName map[string]T, name string, n
 
 	id := idOf(next)
 	byName[name] = next.(T)
-	if h.bySubject[id.subject] == nil {
-		h.bySubject[id.subject] = map[objectID]client.Object{}
+	if h.byOwner[id.owner] == nil {
+		h.byOwner[id.owner] = map[objectID]client.Object{}
 	}
-	h.bySubject[id.subject][id] = next
+	h.byOwner[id.owner][id] = next
 }
 
-// hubObjectsOf returns a subject's objects of type T, sorted by name.
-func hubObjectsOf[T client.Object](h *hubState, subject graph.ObjectRef) (found []T) {
-	for _, o := range h.bySubject[subject] {
+// hubObjectsOf returns the hub objects of type T that belong to ref, sorted by name.
+func hubObjectsOf[T client.Object](h *hubState, ref graph.ObjectRef) (found []T) {
+	for _, o := range h.byOwner[ref] {
 		if typed, ok := o.(T); ok {
 			found = append(found, typed)
 		}

@@ -31,7 +31,7 @@ type model struct {
 }
 
 // newInput returns an input that records the references that it follows, so that changes to other
-// Services, Secrets, ConfigMaps and Namespaces start no pass.
+// Services, Secrets, ConfigMaps and Namespaces start no reconcile.
 func (s *source) newInput(ctx context.Context) *graph.Input {
 	in := &graph.Input{SecretNamespaces: s.SecretNamespaces}
 	in.Get = func(ref graph.ObjectRef, into graph.Object) bool {
@@ -43,8 +43,8 @@ func (s *source) newInput(ctx context.Context) *graph.Input {
 	return in
 }
 
-// buildModel reads all Gateway API objects and the source's hub objects into a new model. newReconcilePass calls it when there
-// is no model, or when updateModel cannot apply a change in place. Every object is marked as affected, so the pass
+// buildModel reads all Gateway API objects and the source's hub objects into a new model. newReconciliation calls it when there
+// is no model, or when updateModel cannot apply a change in place. Every object is marked as affected, so the reconcile
 // processes all of them.
 func (s *source) buildModel(ctx context.Context, installed installation, hubReader client.Reader) (*model, error) {
 	hub, err := readHub(ctx, hubReader, s.Namespace)
@@ -86,21 +86,21 @@ func (s *source) buildModel(ctx context.Context, installed installation, hubRead
 		}
 	}
 
-	// A subject that no longer exists may have left something behind.
+	// An object that no longer exists may have left something behind.
 	for _, companion := range companions {
 		m.Affected.Insert(originalOf(companion))
 	}
-	for subject := range hub.bySubject {
-		m.Affected.Insert(subject)
+	for ref := range hub.byOwner {
+		m.Affected.Insert(ref)
 	}
-	for subject := range s.agenda.followUps {
-		m.Affected.Insert(subject)
+	for ref := range s.requeues.pending {
+		m.Affected.Insert(ref)
 	}
 	for key := range s.ports {
 		m.Affected.Insert(graph.ObjectRef{graph.KindService, key})
 	}
-	for subject := range s.unusedSince {
-		m.Affected.Insert(subject)
+	for ref := range s.unusedSince {
+		m.Affected.Insert(ref)
 	}
 	return m, nil
 }
@@ -134,12 +134,12 @@ func readObject(ctx context.Context, from client.Reader, kind reflect.Type, key 
 	return o, nil
 }
 
-// affectedAmong returns the entries of all that are subjects of the current pass.
+// affectedAmong returns the entries of all that the current reconcile must process.
 func affectedAmong[T any](m *model, all map[graph.ObjectRef]T) map[graph.ObjectRef]T {
 	found := map[graph.ObjectRef]T{}
-	for subject := range m.Affected {
-		if entry, exists := all[subject]; exists {
-			found[subject] = entry
+	for ref := range m.Affected {
+		if entry, exists := all[ref]; exists {
+			found[ref] = entry
 		}
 	}
 	return found

@@ -37,6 +37,6 @@ func (p postponements) update(d *desired) {
 		record(r)
 	}
 
-	// No pass mentions the objects that were deleted while they waited.
+	// No reconcile mentions the objects that were deleted while they waited.
 	maps.DeleteFunc(p, func(_ objectID, since time.Time) bool { return time.Since(since) > 2*maxPostponement })
 }

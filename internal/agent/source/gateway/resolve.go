@@ -45,7 +45,7 @@ type resolution struct {
 	resolved bool
 	routing.Targets
 	// validUntil is set if the companion Service cannot be written. It is the end of the delay that the
-	// resolver asked for, until which later passes reuse Targets if the Service still has serviceVersion.
+	// resolver asked for, until which later reconciles reuse Targets if the Service still has serviceVersion.
 	validUntil     time.Time
 	serviceVersion string
 }
@@ -60,50 +60,50 @@ func (r resolution) sameForRoutes(other resolution) bool {
 		slices.Equal(r.Problems, other.Problems)
 }
 
-// resolvePorts finds the node ports or Pods of the backend Services that this run of the reconciler (pass)
-// covers. If the result for a port has changed, it adds the port's routes to the pass, so that their hub Routes
+// resolvePorts finds the node ports or Pods of the backend Services that this reconcile
+// covers. If the result for a port has changed, it adds the port's routes to the reconcile, so that their hub Routes
 // and status follow. Ports that need no write go first, so that slow writes delay only their own routes.
-func (p *reconcilePass) resolvePorts(ctx context.Context) {
+func (rec *reconciliation) resolvePorts(ctx context.Context) {
 	var known, others []task[*resolvedPort]
 	before := map[*resolvedPort]resolution{}
-	for subject := range p.model.Affected {
-		if subject.Kind != graph.KindService {
+	for ref := range rec.model.Affected {
+		if ref.Kind != graph.KindService {
 			continue
 		}
-		for port, previous := range p.resetPorts(subject.Key) {
+		for port, previous := range rec.resetPorts(ref.Key) {
 			before[port] = previous
 
 			switch {
 			case len(port.Routes) == 0:
 			case time.Now().Before(previous.validUntil) && previous.serviceVersion == port.Service.ResourceVersion:
 				port.resolution = previous
-				p.about(subject).outcome.requeue(time.Until(port.validUntil))
+				rec.forObject(ref).outcome.requeue(time.Until(port.validUntil))
 			case previous.resolved && previous.validUntil.IsZero():
-				known = append(known, task[*resolvedPort]{subject, port})
+				known = append(known, task[*resolvedPort]{ref, port})
 			default:
-				others = append(others, task[*resolvedPort]{subject, port})
+				others = append(others, task[*resolvedPort]{ref, port})
 			}
 		}
 	}
-	inParallel(ctx, p, append(known, others...), (*reconcilePass).resolvePort)
+	inParallel(ctx, rec, append(known, others...), (*reconciliation).resolvePort)
 
 	for port, previous := range before {
 		if port.sameForRoutes(previous) {
 			continue
 		}
 		for r := range port.Routes {
-			p.model.Affected.Insert(r.Ref())
-			p.agenda.forget(r.Ref())
+			rec.model.Affected.Insert(r.Ref())
+			rec.requeues.forget(r.Ref())
 		}
 	}
 }
 
-// resetPorts replaces the entries of a Service in p.ports with unresolved ones for the ports that routes refer to
+// resetPorts replaces the entries of a Service in rec.ports with unresolved ones for the ports that routes refer to
 // now. It returns each of them with its previous targets.
-func (p *reconcilePass) resetPorts(service syncer.Key) map[*resolvedPort]resolution {
-	used := p.model.Services[service]
+func (rec *reconciliation) resetPorts(service syncer.Key) map[*resolvedPort]resolution {
+	used := rec.model.Services[service]
 	if used == nil {
-		delete(p.ports, service)
+		delete(rec.ports, service)
 		return nil
 	}
 
@@ -111,22 +111,22 @@ func (p *reconcilePass) resetPorts(service syncer.Key) map[*resolvedPort]resolut
 	byID := map[string]*resolvedPort{}
 	for id, port := range used.Ports {
 		byID[id] = &resolvedPort{ServicePort: port}
-		previous[byID[id]] = p.ports.of(port).resolution
+		previous[byID[id]] = rec.ports.of(port).resolution
 	}
-	p.ports[service] = byID
+	rec.ports[service] = byID
 	return previous
 }
 
 // resolvePort finds the targets for a Service port that routes refer to, and stores them in port. The resolver may
 // write a companion, which is an extra Service that provides a node port. After an error, port stays unresolved, and
 // the hub objects that use it wait unless they tighten access.
-func (p *reconcilePass) resolvePort(ctx context.Context, port *resolvedPort) {
+func (rec *reconciliation) resolvePort(ctx context.Context, port *resolvedPort) {
 	request := routing.Request{
 		Service:    port.Service,
 		Port:       port.Port,
-		TargetType: p.Defaults.TargetType(),
+		TargetType: rec.Defaults.TargetType(),
 		Origin:     port.origin(),
-		Groups:     p.model.hubState.groupsOf(port.Service),
+		Groups:     rec.model.hubState.groupsOf(port.Service),
 		Suffix:     "gateway",
 		Owner:      routing.OwnedByService(port.Service),
 	}
@@ -134,12 +134,12 @@ func (p *reconcilePass) resolvePort(ctx context.Context, port *resolvedPort) {
 	var targets routing.Targets
 	var err error
 	if graph.IsExternalName(port.Service) {
-		targets, err = p.resolver.ResolveExternalName(ctx, request)
+		targets, err = rec.resolver.ResolveExternalName(ctx, request)
 	} else {
-		targets, err = p.resolver.Resolve(ctx, request)
+		targets, err = rec.resolver.Resolve(ctx, request)
 	}
 	if err != nil {
-		p.outcome.fail(err)
+		rec.outcome.fail(err)
 		return
 	}
 
@@ -149,7 +149,7 @@ func (p *reconcilePass) resolvePort(ctx context.Context, port *resolvedPort) {
 		port.validUntil = time.Now().Add(targets.RequeueAfter)
 		port.serviceVersion = port.Service.ResourceVersion
 	}
-	p.outcome.requeue(targets.RequeueAfter)
+	rec.outcome.requeue(targets.RequeueAfter)
 }
 
 // groupsOf returns the TargetGroups of a Service, sorted by name.

@@ -38,18 +38,18 @@ type source struct {
 	deletedGateways syncer.Deletions[types.UID]
 	statusWrites    syncer.Expectations[types.UID, struct{}]
 
-	// passMu allows one pass at a time, and protects the remaining fields.
-	passMu sync.Mutex
-	// model is nil if the next pass must build a new one.
+	// reconcileMu allows one reconcile at a time, and protects the remaining fields.
+	reconcileMu sync.Mutex
+	// model is nil if the next reconcile must build a new one.
 	model         *model
 	modelNumber   int
-	agenda        agenda
+	requeues      requeueSet
 	postponements postponements
 	transitions   transitions
 	// waiting holds the Routes whose transitions wait for those of others.
 	waiting sets.Set[objectID]
 	ports   resolvedPorts
-	// unusedSince holds the time since which each certificate, TargetGroup or companion is unused, by subject.
+	// unusedSince holds the time since which each certificate, TargetGroup or companion is unused, by owner.
 	unusedSince map[graph.ObjectRef]map[types.UID]time.Time
 	// statusWrittenAt holds the time of each Gateway's last status write.
 	statusWrittenAt map[types.UID]time.Time
@@ -63,7 +63,7 @@ func NewSource(env *syncer.Env) syncer.Source {
 		Env:           env,
 		writer:        writer,
 		resolver:      routing.NewResolver(env, writer),
-		agenda:        agenda{followUps: map[graph.ObjectRef]followUp{}},
+		requeues:      requeueSet{pending: map[graph.ObjectRef]pendingWork{}},
 		postponements: postponements{},
 		transitions:   transitions{},
 		ports:         resolvedPorts{},
@@ -77,27 +77,27 @@ func (s *source) Controllers() []syncer.Controller {
 }
 
 // Reconcile syncs the Gateway API objects that have changed: it writes their hub objects, deletes unused ones,
-// and updates their status. The controller has one key for all objects. This package calls one such run a pass.
+// and updates their status. The controller has one key for all objects.
 func (s *source) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
-	s.passMu.Lock()
-	defer s.passMu.Unlock()
-	p, err := s.newReconcilePass(ctx, s.Hub)
-	if p == nil {
+	s.reconcileMu.Lock()
+	defer s.reconcileMu.Unlock()
+	rec, err := s.newReconciliation(ctx, s.Hub)
+	if rec == nil {
 		return reconcile.Result{}, err
 	}
 
-	p.apply(ctx, (*reconcilePass).writeUnlessWaiting)
-	p.collect(ctx)
-	p.writeStatus(ctx)
-	return reconcile.Result{RequeueAfter: s.agenda.nextDelay()}, s.agenda.err()
+	rec.apply(ctx, (*reconciliation).writeUnlessWaiting)
+	rec.collect(ctx)
+	rec.writeStatus(ctx)
+	return reconcile.Result{RequeueAfter: s.requeues.nextDelay()}, s.requeues.err()
 }
 
 // Resync writes the hub objects for all Gateways and routes again after the hub was restored or replaced, and
 // reports whether nothing was left to write. Proxies wait for it before they accept any of the tenant's
 // changes, so it must not depend on status writes or on objects that the hub always rejects.
 func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
-	s.passMu.Lock()
-	defer s.passMu.Unlock()
+	s.reconcileMu.Lock()
+	defer s.reconcileMu.Unlock()
 
 	if s.installed.Load() == nil {
 		return s.hasNoGateways(ctx)
@@ -105,16 +105,16 @@ func (s *source) Resync(ctx context.Context, _ *syncer.Snapshot) (bool, error) {
 
 	// The events of the cache cannot update a model that was read from the API server.
 	s.model = nil
-	defer s.requestRebuild()
-	p, err := s.newReconcilePass(ctx, s.HubLive)
-	if p == nil {
+	defer s.enqueueRebuild()
+	rec, err := s.newReconciliation(ctx, s.HubLive)
+	if rec == nil {
 		return false, err
 	}
 
-	p.apply(ctx, func(p *reconcilePass, ctx context.Context, change syncer.Change) {
-		p.outcome.fail(syncer.IgnorePermanent(p.write(ctx, change)))
+	rec.apply(ctx, func(rec *reconciliation, ctx context.Context, change syncer.Change) {
+		rec.outcome.fail(syncer.IgnorePermanent(rec.write(ctx, change)))
 	})
-	return !s.agenda.isIncomplete(), s.agenda.err()
+	return !s.requeues.isIncomplete(), s.requeues.err()
 }
 
 // hasNoGateways lets a resync after a hub restore finish while the agent cannot watch the Gateway API kinds

@@ -30,46 +30,46 @@ const countInterval = time.Second
 // statusUpdate holds a copy of an object with its new status.
 type statusUpdate = task[client.Object]
 
-// writeStatus is the last step of a pass, which is one run of source.Reconcile. It writes the outdated
-// status of the Gateway API objects that the pass has recomputed. Routes come last, because their
+// writeStatus is the last step of a reconcile. It writes the outdated
+// status of the Gateway API objects that the reconcile has recomputed. Routes come last, because their
 // status depends on that of their listeners.
-func (p *reconcilePass) writeStatus(ctx context.Context) {
+func (rec *reconciliation) writeStatus(ctx context.Context) {
 	updates := slices.Concat(
-		p.model.gatewayClassUpdates(),
-		p.gatewayUpdates(),
-		p.listenerSetUpdates(),
-		p.model.policyUpdates(),
-		p.model.routePolicyUpdates(),
-		p.routeUpdates(),
+		rec.model.gatewayClassUpdates(),
+		rec.gatewayUpdates(),
+		rec.listenerSetUpdates(),
+		rec.model.policyUpdates(),
+		rec.model.routePolicyUpdates(),
+		rec.routeUpdates(),
 	)
-	inParallel(ctx, p, updates, (*reconcilePass).updateStatus)
-	p.reportUnreadableGrants()
+	inParallel(ctx, rec, updates, (*reconciliation).updateStatus)
+	rec.reportUnreadableGrants()
 }
 
 // updateStatus writes the status of o, unless the cache lacks the agent's previous write. A conflict
 // needs no retry, because the change that caused it starts another reconcile.
-func (p *reconcilePass) updateStatus(ctx context.Context, o client.Object) {
-	_, wait, stale := p.statusWrites.Pending(o.GetUID(), o)
+func (rec *reconciliation) updateStatus(ctx context.Context, o client.Object) {
+	_, wait, stale := rec.statusWrites.Pending(o.GetUID(), o)
 	if stale {
-		p.outcome.requeue(wait)
+		rec.outcome.requeue(wait)
 		return
 	}
 
 	// The client decodes its response into the new status, which shares memory with the cache.
 	o = o.DeepCopyObject().(client.Object)
-	err := p.Tenant.Status().Update(ctx, o, client.FieldOwner(v1alpha1.AgentFieldManager))
+	err := rec.Tenant.Status().Update(ctx, o, client.FieldOwner(v1alpha1.AgentFieldManager))
 	kind := reflect.TypeOf(o).Elem().Name()
-	p.Metrics.RecordWrite(syncer.Tenant, strings.ToLower(kind), err)
+	rec.Metrics.RecordWrite(syncer.Tenant, strings.ToLower(kind), err)
 	if err == nil {
-		p.statusWrites.Expect(o.GetUID(), struct{}{}, o.GetResourceVersion())
+		rec.statusWrites.Expect(o.GetUID(), struct{}{}, o.GetResourceVersion())
 	} else if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
-		p.outcome.fail(fmt.Errorf("updating the status of %s %s: %w", kind, keyOf(o), err))
+		rec.outcome.fail(fmt.Errorf("updating the status of %s %s: %w", kind, keyOf(o), err))
 	}
 }
 
 // emitNewWarning emits an event unless warning is nil or in the old conditions. A warning appears only
 // as the message of a true condition, which is easy to miss.
-func (p *reconcilePass) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diagnostic.Problem) {
+func (rec *reconciliation) emitNewWarning(kind string, o client.Object, old []metav1.Condition, warning *diagnostic.Problem) {
 	if warning == nil {
 		return
 	}
@@ -78,7 +78,7 @@ func (p *reconcilePass) emitNewWarning(kind string, o client.Object, old []metav
 		return
 	}
 
-	p.Emit(syncer.Event{
+	rec.Emit(syncer.Event{
 		About: v1.ObjectReference{
 			APIVersion: gwv1.GroupVersion.String(),
 			Kind:       kind,
@@ -123,25 +123,25 @@ func (m *model) gatewayClassUpdates() (updates []statusUpdate) {
 
 // gatewayUpdates returns copies of the Gateways whose status is outdated, with the new status. If only attachedRoutes
 // has changed, it allows one write per countInterval, so that creating many routes does not cause a write for each.
-func (p *reconcilePass) gatewayUpdates() (updates []statusUpdate) {
-	previous := p.statusWrittenAt
-	p.statusWrittenAt = map[types.UID]time.Time{}
-	for _, g := range p.model.Gateways {
+func (rec *reconciliation) gatewayUpdates() (updates []statusUpdate) {
+	previous := rec.statusWrittenAt
+	rec.statusWrittenAt = map[types.UID]time.Time{}
+	for _, g := range rec.model.Gateways {
 		writtenAt := previous[g.GetUID()]
-		p.statusWrittenAt[g.GetUID()] = writtenAt
-		next := p.gatewayStatus(g)
+		rec.statusWrittenAt[g.GetUID()] = writtenAt
+		next := rec.gatewayStatus(g)
 		if equality.Semantic.DeepEqual(*g.Status, next) {
 			continue
 		}
 		if wait := countInterval - time.Since(writtenAt); wait > 0 && equalButForCounts(*g.Status, next) {
-			p.outcome.requeue(wait)
+			rec.outcome.requeue(wait)
 			continue
 		}
 
 		updated := g.Object.(*gwv1.Gateway).DeepCopy()
 		updated.Status = next
 		updates = append(updates, statusUpdate{allGateways, updated})
-		p.statusWrittenAt[g.GetUID()] = time.Now()
+		rec.statusWrittenAt[g.GetUID()] = time.Now()
 	}
 	return updates
 }
@@ -156,11 +156,11 @@ func equalButForCounts(old, next gwv1.GatewayStatus) bool {
 
 // listenerSetUpdates returns copies of the ListenerSets whose status has changed, with the new status, for
 // writeStatus to write to the tenant cluster.
-func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
-	for _, g := range p.model.Gateways {
+func (rec *reconciliation) listenerSetUpdates() (updates []statusUpdate) {
+	for _, g := range rec.model.Gateways {
 		for _, set := range g.ListenerSets {
 			o := set.Object.(*gwv1.ListenerSet)
-			next := p.listenerSetStatus(set, o.Status)
+			next := rec.listenerSetStatus(set, o.Status)
 			if !equality.Semantic.DeepEqual(o.Status, next) {
 				updated := o.DeepCopy()
 				updated.Status = next
@@ -174,12 +174,12 @@ func (p *reconcilePass) listenerSetUpdates() (updates []statusUpdate) {
 // policyUpdates returns the BackendTLSPolicies whose status must be written. It checks only those that this
 // reconcile recomputed.
 func (m *model) policyUpdates() (updates []statusUpdate) {
-	for subject, p := range affectedAmong(m, m.TLSPolicies) {
+	for ref, p := range affectedAmong(m, m.TLSPolicies) {
 		next := m.policyAncestors(p)
 		if !equality.Semantic.DeepEqual(p.Status.Ancestors, next) {
 			updated := p.DeepCopy()
 			updated.Status.Ancestors = next
-			updates = append(updates, statusUpdate{subject, updated})
+			updates = append(updates, statusUpdate{ref, updated})
 		}
 	}
 	return updates
@@ -187,19 +187,19 @@ func (m *model) policyUpdates() (updates []statusUpdate) {
 
 // routeUpdates returns copies of the routes whose status.parents is outdated, with the new status. It checks the
 // routes that this reconcile recomputed, and all attached TCPRoutes and UDPRoutes.
-func (p *reconcilePass) routeUpdates() (updates []statusUpdate) {
-	routes := affectedAmong(p.model, p.model.Routes)
-	for _, r := range p.model.layer4Routes() {
+func (rec *reconciliation) routeUpdates() (updates []statusUpdate) {
+	routes := affectedAmong(rec.model, rec.model.Routes)
+	for _, r := range rec.model.layer4Routes() {
 		routes[r.Ref()] = r
 	}
 
-	for subject, r := range routes {
+	for ref, r := range routes {
 		old := graph.RouteStatusOf(r.Object).Parents
-		next := p.about(subject).routeParents(r, old)
+		next := rec.forObject(ref).routeParents(r, old)
 		if !equality.Semantic.DeepEqual(old, next) {
 			updated := r.DeepCopyObject().(client.Object)
 			graph.RouteStatusOf(updated).Parents = next
-			updates = append(updates, statusUpdate{subject, updated})
+			updates = append(updates, statusUpdate{ref, updated})
 		}
 	}
 	return updates
@@ -221,7 +221,7 @@ func (m *model) layer4Routes() (routes []*graph.Route) {
 }
 
 // reportIgnored adds a condition and emits an event, unless nothing is ignored.
-func (p *reconcilePass) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored graph.IgnoredSettings) {
+func (rec *reconciliation) reportIgnored(kind string, o client.Object, conditions *conditionList, ignored graph.IgnoredSettings) {
 	if len(ignored) == 0 {
 		return
 	}
@@ -232,14 +232,14 @@ func (p *reconcilePass) reportIgnored(kind string, o client.Object, conditions *
 	}
 	warning := &diagnostic.Problem{Reason: ignored[0].Reason, Message: diagnostic.Clauses(messages, graph.MaxListedSettings)}
 	conditions.add(feedback.ConditionSettingsIgnored, metav1.ConditionTrue, warning.Reason, warning.Message)
-	p.emitNewWarning(kind, o, conditions.old, warning)
+	rec.emitNewWarning(kind, o, conditions.old, warning)
 }
 
 // reportUnreadableGrants emits events, because a ReferenceGrant has no status.
-func (p *reconcilePass) reportUnreadableGrants() {
-	for _, o := range affectedAmong(p.model, p.model.Configuration) {
+func (rec *reconciliation) reportUnreadableGrants() {
+	for _, o := range affectedAmong(rec.model, rec.model.Configuration) {
 		if grant, ok := o.(*gwv1.ReferenceGrant); ok {
-			p.emitNewWarning(graph.KindReferenceGrant, grant, nil, graph.CheckGrantReadable(grant))
+			rec.emitNewWarning(graph.KindReferenceGrant, grant, nil, graph.CheckGrantReadable(grant))
 		}
 	}
 }

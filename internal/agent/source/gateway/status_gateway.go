@@ -16,15 +16,15 @@ const maxListedListeners = 8
 
 // gatewayStatus returns the status of a Gateway. It is Programmed if no listener is pending and at least
 // one serves, even if others are invalid.
-func (p *reconcilePass) gatewayStatus(g *graph.Gateway) gwv1.GatewayStatus {
-	listeners, listenersNotReady := p.listenerStatuses(g.Parent, g.Status.Listeners)
+func (rec *reconciliation) gatewayStatus(g *graph.Gateway) gwv1.GatewayStatus {
+	listeners, listenersNotReady := rec.listenerStatuses(g.Parent, g.Status.Listeners)
 	addresses := g.AssignedAddresses()
 
 	notProgrammed := graph.WithReason(gwv1.GatewayReasonInvalid, diagnostic.First(g.Rejected, listenersNotReady))
-	warning := diagnostic.First(p.listenerWarning(g.Parent), g.Warning)
+	warning := diagnostic.First(rec.listenerWarning(g.Parent), g.Warning)
 	if g.Rejected == nil {
 		// listenersNotReady already reports a LoadBalancer that is only pending.
-		hubProblem, hubWarning := p.loadBalancerProblem(g)
+		hubProblem, hubWarning := rec.loadBalancerProblem(g)
 		if concernsAddress(hubWarning) {
 			warning = diagnostic.First(warning, hubWarning)
 		}
@@ -39,23 +39,23 @@ func (p *reconcilePass) gatewayStatus(g *graph.Gateway) gwv1.GatewayStatus {
 		}
 	}
 
-	p.emitNewWarning(graph.KindGateway, g, nil, addressChange(g.Status.Addresses, addresses))
+	rec.emitNewWarning(graph.KindGateway, g, nil, addressChange(g.Status.Addresses, addresses))
 
 	conditions := newConditionList(g, g.Status.Conditions)
 	conditions.addParentAccepted(g.Parent)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, warning)
 	if notProgrammed == nil {
-		p.emitNewWarning(graph.KindGateway, g, g.Status.Conditions, warning)
+		rec.emitNewWarning(graph.KindGateway, g, g.Status.Conditions, warning)
 	}
 	conditions.addTrueUnless(conditionResolvedRefs, g.ReferenceProblem())
 	if g.AllowsUnverifiedClients() {
 		conditions.add(string(gwv1.GatewayConditionInsecureFrontendValidationMode), metav1.ConditionTrue,
 			string(gwv1.GatewayReasonConfigurationChanged), "clients without a valid certificate are allowed")
 	}
-	p.reportIgnored(graph.KindGateway, g, conditions, p.model.IgnoredOfParent(g.Parent))
+	rec.reportIgnored(graph.KindGateway, g, conditions, rec.model.IgnoredOfParent(g.Parent))
 
 	status := gwv1.GatewayStatus{Addresses: addresses, Conditions: conditions.merged(), Listeners: listeners}
-	if !p.model.crds.Prunes(graph.KindGateway, "status.attachedListenerSets") {
+	if !rec.model.crds.Prunes(graph.KindGateway, "status.attachedListenerSets") {
 		status.AttachedListenerSets = new(g.AcceptedListenerSets())
 	}
 	return status
@@ -94,26 +94,26 @@ func (c *conditionList) addParentAccepted(p *graph.Parent) {
 
 // listenerSetStatus computes the status of a ListenerSet, which adds listeners to a Gateway: its own
 // conditions, and an entry for each listener. old provides the transition times of unchanged conditions.
-func (p *reconcilePass) listenerSetStatus(set *graph.Parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
+func (rec *reconciliation) listenerSetStatus(set *graph.Parent, old gwv1.ListenerSetStatus) (next gwv1.ListenerSetStatus) {
 	var oldListeners []gwv1.ListenerStatus
 	for _, entry := range old.Listeners {
 		oldListeners = append(oldListeners, gwv1.ListenerStatus(entry))
 	}
-	listeners, listenerProblem := p.listenerStatuses(set, oldListeners)
+	listeners, listenerProblem := rec.listenerStatuses(set, oldListeners)
 	for _, status := range listeners {
 		next.Listeners = append(next.Listeners, gwv1.ListenerEntryStatus(status))
 	}
 
 	notProgrammed := diagnostic.First(set.Rejected, graph.WithReason(gwv1.ListenerSetReasonInvalid, listenerProblem))
-	warning := p.listenerWarning(set)
+	warning := rec.listenerWarning(set)
 
 	conditions := newConditionList(set, old.Conditions)
 	conditions.addParentAccepted(set)
 	conditions.addProgrammed(conditionProgrammed, notProgrammed, warning)
 	if notProgrammed == nil {
-		p.emitNewWarning(graph.KindListenerSet, set, old.Conditions, warning)
+		rec.emitNewWarning(graph.KindListenerSet, set, old.Conditions, warning)
 	}
-	p.reportIgnored(graph.KindListenerSet, set, conditions, p.model.IgnoredOfParent(set))
+	rec.reportIgnored(graph.KindListenerSet, set, conditions, rec.model.IgnoredOfParent(set))
 	next.Conditions = conditions.merged()
 	return next
 }

@@ -16,12 +16,12 @@ import (
 )
 
 // hubRouteProblem returns why a Route is not served as desired, and what is degraded if it is.
-func (p *reconcilePass) hubRouteProblem(id graph.HubID) (problem, warning *diagnostic.Problem) {
-	current := graph.FindOwn(p.model.hubState.routes, id)
-	if problem := p.writeProblem(p.desired.routes[id], current); problem != nil {
+func (rec *reconciliation) hubRouteProblem(id graph.HubID) (problem, warning *diagnostic.Problem) {
+	current := graph.FindOwn(rec.model.hubState.routes, id)
+	if problem := rec.writeProblem(rec.desired.routes[id], current); problem != nil {
 		return problem, nil
 	}
-	if problem := p.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
+	if problem := rec.conditionProblem(current, current.Status.Conditions, clusterv1.ConditionProgrammed); problem != nil {
 		return problem, nil
 	}
 	return nil, diagnostic.First(degradation(current, current.Status.Conditions), dnsProblem(current))
@@ -37,12 +37,12 @@ func dnsProblem(route *v1alpha1.Route) *diagnostic.Problem {
 }
 
 // loadBalancerProblem is like hubRouteProblem, for the LoadBalancer of an accepted Gateway.
-func (p *reconcilePass) loadBalancerProblem(g *graph.Gateway) (problem, warning *diagnostic.Problem) {
-	if problem := p.writeProblem(p.desired.loadBalancers[g.HubID()], g.Current); problem != nil {
+func (rec *reconciliation) loadBalancerProblem(g *graph.Gateway) (problem, warning *diagnostic.Problem) {
+	if problem := rec.writeProblem(rec.desired.loadBalancers[g.HubID()], g.Current); problem != nil {
 		return problem, nil
 	}
 	for _, conditionType := range []string{clusterv1.ConditionReady, clusterv1.ConditionProgrammed} {
-		if problem := p.conditionProblem(g.Current, g.Current.Status.Conditions, conditionType); problem != nil {
+		if problem := rec.conditionProblem(g.Current, g.Current.Status.Conditions, conditionType); problem != nil {
 			return problem, nil
 		}
 	}
@@ -63,21 +63,21 @@ func concernsAddress(warning *diagnostic.Problem) bool {
 }
 
 // writeProblem returns why the hub lacks the desired version of an object, or nil if it has it.
-func (p *reconcilePass) writeProblem(desired, current client.Object) *diagnostic.Problem {
+func (rec *reconciliation) writeProblem(desired, current client.Object) *diagnostic.Problem {
 	if syncer.Matches(current, desired) {
 		return nil
 	}
 	id := idOf(desired)
-	return diagnostic.First(p.retries.Problem(id), p.waitingProblem(id), waitingForHub())
+	return diagnostic.First(rec.retries.Problem(id), rec.waitingProblem(id), waitingForHub())
 }
 
 // conditionProblem converts a condition of a hub object to a problem for the status of a Gateway or route, or
 // to nil if it is true. Every change passes through some false conditions, so it reports a transient reason
 // only as waiting until that has lasted for syncer.ReportDelay.
-func (p *reconcilePass) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
+func (rec *reconciliation) conditionProblem(o client.Object, list []metav1.Condition, conditionType string) *diagnostic.Problem {
 	condition := conditions.Current(list, conditionType, o.GetGeneration())
 	if condition == nil {
-		p.outcome.requeue(syncer.ReportDelay)
+		rec.outcome.requeue(syncer.ReportDelay)
 		return waitingForHub()
 	}
 	if condition.Status == metav1.ConditionTrue {
@@ -87,7 +87,7 @@ func (p *reconcilePass) conditionProblem(o client.Object, list []metav1.Conditio
 	transient := clusterv1.IsTransient(condition.Reason)
 	age := time.Since(condition.LastTransitionTime.Time) //wallclock: skew only changes when the message appears
 	if transient && age < syncer.ReportDelay {
-		p.outcome.requeue(syncer.ReportDelay - max(age, 0))
+		rec.outcome.requeue(syncer.ReportDelay - max(age, 0))
 		return waitingForHub()
 	}
 	return &diagnostic.Problem{Reason: condition.Reason, Message: condition.Message}

@@ -12,15 +12,15 @@ import (
 
 // listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
 // the parent's own Programmed condition.
-func (p *reconcilePass) listenerStatuses(of *graph.Parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
+func (rec *reconciliation) listenerStatuses(of *graph.Parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
 	var problems []*diagnostic.Problem
 	for _, l := range of.Listeners {
 		var oldConditions []metav1.Condition
 		if i := slices.IndexFunc(old, func(s gwv1.ListenerStatus) bool { return s.Name == l.Name }); i >= 0 {
 			oldConditions = old[i].Conditions
 		}
-		problem := p.listenerProblem(l)
-		p.setListenerProblem(l, problem)
+		problem := rec.listenerProblem(l)
+		rec.setListenerProblem(l, problem)
 		problems = append(problems, problem)
 		statuses = append(statuses, listenerStatus(l, oldConditions, problem))
 	}
@@ -35,11 +35,11 @@ func (p *reconcilePass) listenerStatuses(of *graph.Parent, old []gwv1.ListenerSt
 	return statuses, diagnostic.First(problems...)
 }
 
-// setListenerProblem records why l does not serve traffic, and requests a pass for the routes whose status
+// setListenerProblem records why l does not serve traffic, and requests a reconcile for the routes whose status
 // may change as a result.
-func (p *reconcilePass) setListenerProblem(l *graph.Listener, problem *diagnostic.Problem) {
-	previous := p.model.listenerProblems[l]
-	p.model.listenerProblems[l] = problem
+func (rec *reconciliation) setListenerProblem(l *graph.Listener, problem *diagnostic.Problem) {
+	previous := rec.model.listenerProblems[l]
+	rec.model.listenerProblems[l] = problem
 	if ptr.Equal(previous, problem) {
 		return
 	}
@@ -47,11 +47,11 @@ func (p *reconcilePass) setListenerProblem(l *graph.Listener, problem *diagnosti
 	// A programmed route stays so while the hub applies a change to its listener; see addProgrammed.
 	routine := isNilOrWaiting(previous) && isNilOrWaiting(problem)
 	for _, r := range l.Routes {
-		if routine && !p.model.unsettledRoutes.Has(r.Ref()) {
+		if routine && !rec.model.unsettledRoutes.Has(r.Ref()) {
 			continue
 		}
-		if !p.model.Affected.Has(r.Ref()) {
-			p.about(r.Ref()).outcome.leaveToNextPass()
+		if !rec.model.Affected.Has(r.Ref()) {
+			rec.forObject(r.Ref()).outcome.requeueNow()
 		}
 	}
 }
@@ -86,7 +86,7 @@ func listenerStatus(l *graph.Listener, old []metav1.Condition, notProgrammed *di
 }
 
 // listenerProblem returns why a listener does not serve traffic.
-func (p *reconcilePass) listenerProblem(l *graph.Listener) *diagnostic.Problem {
+func (rec *reconciliation) listenerProblem(l *graph.Listener) *diagnostic.Problem {
 	if l.Conflict != nil {
 		return l.Conflict
 	}
@@ -100,33 +100,33 @@ func (p *reconcilePass) listenerProblem(l *graph.Listener) *diagnostic.Problem {
 			}
 		}
 	}
-	return graph.WithReason(gwv1.ListenerReasonInvalid, p.listenerHubProblem(l))
+	return graph.WithReason(gwv1.ListenerReasonInvalid, rec.listenerHubProblem(l))
 }
 
 // listenerHubProblem returns the first problem among the hub objects that a valid listener needs.
-func (p *reconcilePass) listenerHubProblem(l *graph.Listener) *diagnostic.Problem {
-	if problem, _ := p.loadBalancerProblem(l.Parent.Gateway); problem != nil {
+func (rec *reconciliation) listenerHubProblem(l *graph.Listener) *diagnostic.Problem {
+	if problem, _ := rec.loadBalancerProblem(l.Parent.Gateway); problem != nil {
 		return problem
 	}
 	if l.IsLayer4() {
 		return nil
 	}
 	for _, name := range l.Declared.Certificates {
-		if problem := p.retries.Problem(idOf(p.model.Certificates[name])); problem != nil {
+		if problem := rec.retries.Problem(idOf(rec.model.Certificates[name])); problem != nil {
 			return problem
 		}
 	}
-	problem, _ := p.hubRouteProblem(l.Parent.HubID())
+	problem, _ := rec.hubRouteProblem(l.Parent.HubID())
 	return problem
 }
 
 // listenerWarning returns what is degraded in the hub's Route for the listeners of a Gateway or ListenerSet, such as a
 // certificate that expires soon, or nil.
-func (p *reconcilePass) listenerWarning(of *graph.Parent) *diagnostic.Problem {
-	isServedByRoute := func(l *graph.Listener) bool { return p.model.listenerProblems[l] == nil && !l.IsLayer4() }
+func (rec *reconciliation) listenerWarning(of *graph.Parent) *diagnostic.Problem {
+	isServedByRoute := func(l *graph.Listener) bool { return rec.model.listenerProblems[l] == nil && !l.IsLayer4() }
 	if !slices.ContainsFunc(of.Listeners, isServedByRoute) {
 		return nil
 	}
-	_, warning := p.hubRouteProblem(of.HubID())
+	_, warning := rec.hubRouteProblem(of.HubID())
 	return warning
 }

@@ -19,7 +19,7 @@ import (
 
 // routeParents returns a route's status.parents. It keeps the entries of other controllers, and the
 // order of the existing ones.
-func (p *reconcilePass) routeParents(r *graph.Route, old []gwv1.RouteParentStatus) []gwv1.RouteParentStatus {
+func (rec *reconciliation) routeParents(r *graph.Route, old []gwv1.RouteParentStatus) []gwv1.RouteParentStatus {
 	next := []gwv1.RouteParentStatus{}
 	for _, entry := range old {
 		stillAttached := slices.ContainsFunc(r.Attachments, func(a graph.Attachment) bool { return a.HasEntry(entry) })
@@ -28,14 +28,14 @@ func (p *reconcilePass) routeParents(r *graph.Route, old []gwv1.RouteParentStatu
 		}
 	}
 
-	p.model.unsettledRoutes.Delete(r.Ref())
+	rec.model.unsettledRoutes.Delete(r.Ref())
 	for _, a := range r.Attachments {
 		i := slices.IndexFunc(next, a.HasEntry)
 		if i < 0 {
 			i = len(next)
 			next = append(next, gwv1.RouteParentStatus{ParentRef: a.Ref, ControllerName: v1alpha1.GatewayController})
 		}
-		next[i].Conditions = p.attachmentConditions(a, next[i].Conditions)
+		next[i].Conditions = rec.attachmentConditions(a, next[i].Conditions)
 	}
 	return next
 }
@@ -43,7 +43,7 @@ func (p *reconcilePass) routeParents(r *graph.Route, old []gwv1.RouteParentStatu
 // attachmentConditions returns the conditions for one entry of a route's status.parents: whether the parent accepts
 // the route, whether its references are valid, and whether the proxies serve it. It also emits events for new
 // warnings. old holds the entry's current conditions.
-func (p *reconcilePass) attachmentConditions(a graph.Attachment, old []metav1.Condition) []metav1.Condition {
+func (rec *reconciliation) attachmentConditions(a graph.Attachment, old []metav1.Condition) []metav1.Condition {
 	b := a.Binding
 	rejected := diagnostic.First(a.Rejected, b.Rejected)
 	conditions := newConditionList(b.Route, old)
@@ -54,45 +54,45 @@ func (p *reconcilePass) attachmentConditions(a graph.Attachment, old []metav1.Co
 		return conditions.merged()
 	}
 
-	problem, hubWarning := p.attachmentProblem(a)
-	if hubWarning != nil && hubWarning.Reason == clusterv1.ReasonNoTargets && p.opensNodePort(b) {
+	problem, hubWarning := rec.attachmentProblem(a)
+	if hubWarning != nil && hubWarning.Reason == clusterv1.ReasonNoTargets && rec.opensNodePort(b) {
 		hubWarning = nil
 	}
-	problem = diagnostic.First(problem, b.DestinationProblem(), p.ports.podProblem(b))
-	if problem == nil && p.ports.isOutage(b, hubWarning) {
+	problem = diagnostic.First(problem, b.DestinationProblem(), rec.ports.podProblem(b))
+	if problem == nil && rec.ports.isOutage(b, hubWarning) {
 		problem = hubWarning
-		p.emitNewWarning(b.Route.Kind, b.Route, old, problem)
+		rec.emitNewWarning(b.Route.Kind, b.Route, old, problem)
 	}
 	if problem == nil && !conditions.wasTrue(feedback.ConditionProgrammed) {
-		problem = p.nodePortProblem(b)
+		problem = rec.nodePortProblem(b)
 	}
-	if problem != nil || slices.ContainsFunc(a.Listeners, func(l *graph.Listener) bool { return p.model.listenerProblems[l] != nil }) {
-		p.model.unsettledRoutes.Insert(b.Route.Ref())
+	if problem != nil || slices.ContainsFunc(a.Listeners, func(l *graph.Listener) bool { return rec.model.listenerProblems[l] != nil }) {
+		rec.model.unsettledRoutes.Insert(b.Route.Ref())
 	}
 
-	warning := diagnostic.First(b.Warning, p.ports.targetProblem(b), hubWarning, p.ports.nodePortBypass(b))
+	warning := diagnostic.First(b.Warning, rec.ports.targetProblem(b), hubWarning, rec.ports.nodePortBypass(b))
 	urgent := []string{clusterv1.ReasonConnectionsFailing, clusterv1.ReasonBackendFailing, v1alpha1.ReasonLeaseExpired}
 	if hubWarning != nil && slices.Contains(urgent, hubWarning.Reason) {
 		warning = hubWarning
 	}
 	conditions.addProgrammed(feedback.ConditionProgrammed, problem, warning)
 	if problem == nil {
-		p.emitNewWarning(b.Route.Kind, b.Route, old, warning)
+		rec.emitNewWarning(b.Route.Kind, b.Route, old, warning)
 	}
 	if len(b.Dropped) > 0 {
 		message := "Dropped Rule " + diagnostic.Clauses(b.Dropped, graph.MaxListedRules) // The specification prescribes the prefix.
 		conditions.add(string(gwv1.RouteConditionPartiallyInvalid), metav1.ConditionTrue, string(gwv1.RouteReasonUnsupportedValue), message)
 	}
-	p.reportIgnored(b.Route.Kind, b.Route, conditions, b.Ignored())
+	rec.reportIgnored(b.Route.Kind, b.Route, conditions, b.Ignored())
 	return conditions.merged()
 }
 
 // attachmentProblem returns why an accepted route gets no traffic through a parent, and what is degraded
 // in the hub if it does. One working listener is enough.
-func (p *reconcilePass) attachmentProblem(a graph.Attachment) (problem, warning *diagnostic.Problem) {
+func (rec *reconciliation) attachmentProblem(a graph.Attachment) (problem, warning *diagnostic.Problem) {
 	b := a.Binding
 	for _, l := range a.Listeners {
-		problem = diagnostic.First(p.model.listenerProblems[l], l.CheckSuperseded(b.Route))
+		problem = diagnostic.First(rec.model.listenerProblems[l], l.CheckSuperseded(b.Route))
 		if problem == nil {
 			break
 		}
@@ -103,18 +103,18 @@ func (p *reconcilePass) attachmentProblem(a graph.Attachment) (problem, warning 
 	}
 
 	if len(b.Hosts) > 0 {
-		return p.hubRouteProblem(b.HubID())
+		return rec.hubRouteProblem(b.HubID())
 	}
-	return p.loadBalancerProblem(b.Gateway)
+	return rec.loadBalancerProblem(b.Gateway)
 }
 
 // nodePortProblem returns a Pending problem while the agent waits for kube-proxy to open the node port of a
 // backend. It keeps the route's Programmed condition from becoming true while requests would still fail.
-func (p *reconcilePass) nodePortProblem(b *graph.Binding) *diagnostic.Problem {
-	waits := p.opensNodePort(b)
+func (rec *reconciliation) nodePortProblem(b *graph.Binding) *diagnostic.Problem {
+	waits := rec.opensNodePort(b)
 	for _, used := range b.Backends {
-		if wait := p.NodePortWait(p.ports.of(used.Port).NodePort); wait > 0 {
-			p.outcome.requeue(wait)
+		if wait := rec.NodePortWait(rec.ports.of(used.Port).NodePort); wait > 0 {
+			rec.outcome.requeue(wait)
 			waits = true
 		}
 	}
@@ -125,8 +125,8 @@ func (p *reconcilePass) nodePortProblem(b *graph.Binding) *diagnostic.Problem {
 }
 
 // opensNodePort reports whether the Route of b lacks the targets of a backend until a probe ends.
-func (p *reconcilePass) opensNodePort(b *graph.Binding) bool {
-	return p.desired.opening[p.desired.routes[b.HubID()]] > 0
+func (rec *reconciliation) opensNodePort(b *graph.Binding) bool {
+	return rec.desired.opening[rec.desired.routes[b.HubID()]] > 0
 }
 
 // isOutage reports whether a warning from the hub, which may be nil, means that the route's traffic fails. The

@@ -16,12 +16,12 @@ import (
 
 // routePolicyUpdates returns copies of the RoutePolicies whose status is outdated, with the new status.
 func (m *model) routePolicyUpdates() (updates []statusUpdate) {
-	for subject, p := range affectedAmong(m, m.RoutePolicies) {
+	for ref, p := range affectedAmong(m, m.RoutePolicies) {
 		next := m.routePolicyStatus(p)
 		if !equality.Semantic.DeepEqual(p.Status, next) {
 			updated := p.DeepCopy()
 			updated.Status = next
-			updates = append(updates, statusUpdate{subject, updated})
+			updates = append(updates, statusUpdate{ref, updated})
 		}
 	}
 	return updates

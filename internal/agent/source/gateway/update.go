@@ -1,7 +1,7 @@
 package gateway
 
 // This file updates a model in place. Each function that returns a bool reports whether the result equals
-// a new model. If it may not, or if a read fails, the pass discards the model and builds a new one.
+// a new model. If it may not, or if a read fails, the reconcile discards the model and builds a new one.
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// updateModel applies the watch events since the last pass to the existing model, which avoids translating all routes
-// again. It marks the objects that the pass must process as affected. It returns false if the caller must build a new
+// updateModel applies the watch events since the last reconcile to the existing model, which avoids translating all routes
+// again. It marks the objects that the reconcile must process as affected. It returns false if the caller must build a new
 // model instead.
 func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 	m := s.model
@@ -34,7 +34,7 @@ func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 		if !sameForGateway(previous, m.hubState.LoadBalancers[id.name]) {
 			return false
 		}
-		m.Affected.Insert(id.subject)
+		m.Affected.Insert(id.owner)
 	}
 	for _, g := range m.Gateways {
 		if !m.UpdateGateway(g) {
@@ -42,7 +42,7 @@ func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 		}
 	}
 
-	for ref := range changed.tenant.Union(sets.New(s.agenda.due()...)) {
+	for ref := range changed.tenant.Union(sets.New(s.requeues.due()...)) {
 		m.Affected.Insert(ref)
 		if !s.updateObject(ctx, ref) {
 			return false

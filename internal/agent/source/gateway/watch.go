@@ -24,40 +24,40 @@ import (
 	ctrlsource "sigs.k8s.io/controller-runtime/pkg/source"
 )
 
-// passKey is the controller's only key.
-const passKey = "all"
+// reconcileKey is the controller's only key.
+const reconcileKey = "all"
 
-// requestPass starts a pass, or another one after the current.
-func (s *source) requestPass() { s.trigger.Enqueue(syncer.Key{Name: passKey}) }
+// enqueue starts a reconcile, or another one after the current.
+func (s *source) enqueue() { s.trigger.Enqueue(syncer.Key{Name: reconcileKey}) }
 
-// requestPassFor requests a pass that reads an object of the tenant cluster again.
-func (s *source) requestPassFor(ref graph.ObjectRef) {
+// enqueueObject requests a reconcile that reads an object of the tenant cluster again.
+func (s *source) enqueueObject(ref graph.ObjectRef) {
 	s.inbox.add(func(changed *changeSet) { changed.tenant.Insert(ref) })
-	s.requestPass()
+	s.enqueue()
 }
 
-// requestPassIfOwned requests a pass that reads an object of the hub again, if it is the source's.
-func (s *source) requestPassIfOwned(o client.Object) {
+// enqueueIfOwned requests a reconcile that reads an object of the hub again, if it is the source's.
+func (s *source) enqueueIfOwned(o client.Object) {
 	if hubname.IsForGateways(o) {
 		s.inbox.add(func(changed *changeSet) { changed.hub.Insert(idOf(o)) })
-		s.requestPass()
+		s.enqueue()
 	}
 }
 
-// requestRebuild requests a pass that builds a new model.
-func (s *source) requestRebuild() {
+// enqueueRebuild requests a reconcile that builds a new model.
+func (s *source) enqueueRebuild() {
 	s.inbox.add(func(changed *changeSet) { changed.rebuild = true })
-	s.requestPass()
+	s.enqueue()
 }
 
-// changeSet names the objects that have changed since the start of the last pass.
+// changeSet names the objects that have changed since the start of the last reconcile.
 type changeSet struct {
 	tenant  sets.Set[graph.ObjectRef]
 	hub     sets.Set[objectID]
 	rebuild bool
 }
 
-// inbox collects the changes for the next pass. The zero value is ready for concurrent use.
+// inbox collects the changes for the next reconcile. The zero value is ready for concurrent use.
 type inbox struct {
 	mu      sync.Mutex
 	changed changeSet
@@ -81,11 +81,11 @@ func (i *inbox) take() changeSet {
 }
 
 // watches returns the watches of the Gateway API controller. That controller has a single key, so the handlers
-// return no keys: they record what changed and request a reconcile (a pass). The Gateway API kinds are missing
+// return no keys: they record what changed and request a reconcile. The Gateway API kinds are missing
 // here because their CRDs may not exist; discover starts their watches.
 func (s *source) watches() []syncer.Watch {
 	onSettingsChange := handler.EnqueueRequestsFromMapFunc(func(context.Context, client.Object) []reconcile.Request {
-		s.requestRebuild()
+		s.enqueueRebuild()
 		return nil
 	})
 	startDiscovery := func(c cache.Cache) ctrlsource.Source {
@@ -96,32 +96,32 @@ func (s *source) watches() []syncer.Watch {
 		})
 	}
 	return []syncer.Watch{
-		s.trigger.Watch(syncer.Key{Name: passKey}),
+		s.trigger.Watch(syncer.Key{Name: reconcileKey}),
 		syncer.IndexValues(syncer.Tenant, &v1.Service{}, companionIndex, indexCompanion),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Service]) []syncer.Key {
 			if e.Type == syncer.Updated {
-				s.requestPassForService(e.Old)
+				s.enqueueService(e.Old)
 			}
-			s.requestPassForService(e.Object)
+			s.enqueueService(e.Object)
 			return nil
 		}),
 		syncer.WatchKind(syncer.Tenant, func(ctx context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
 			if e.Type == syncer.Updated {
-				s.requestPassForSlice(ctx, e.Old)
+				s.enqueueSlice(ctx, e.Old)
 			}
-			s.requestPassForSlice(ctx, e.Object)
+			s.enqueueSlice(ctx, e.Object)
 			return nil
 		}),
 		podtargets.WatchPods(s.Env, func(ctx context.Context, slice *discoveryv1.EndpointSlice) []syncer.Key {
-			s.requestPassForSlice(ctx, slice)
+			s.enqueueSlice(ctx, slice)
 			return nil
 		}),
 		routing.WatchHostAddresses(s.Env, func(group *v1alpha1.TargetGroup) []syncer.Key {
-			s.requestPassIfOwned(group)
+			s.enqueueIfOwned(group)
 			return nil
 		}),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Secret]) []syncer.Key {
-			s.requestPassIfReferenced(graph.ObjectRef{graph.KindSecret, keyOf(e.Object)})
+			s.enqueueIfReferenced(graph.ObjectRef{graph.KindSecret, keyOf(e.Object)})
 			return nil
 		}),
 		watchHub[*clusterv1.LoadBalancer](s),
@@ -136,33 +136,33 @@ func (s *source) watches() []syncer.Watch {
 func watchHub[T syncer.Object](s *source) syncer.Watch {
 	return syncer.WatchWritten(s.writer, func(e syncer.WatchEvent[T]) []syncer.Key {
 		if e.Type == syncer.Updated {
-			s.requestPassIfOwned(e.Old)
+			s.enqueueIfOwned(e.Old)
 		}
-		s.requestPassIfOwned(e.Object)
+		s.enqueueIfOwned(e.Object)
 		return nil
 	})
 }
 
-// requestPassIfReferenced requests a pass if the model has read an object.
-func (s *source) requestPassIfReferenced(ref graph.ObjectRef) {
+// enqueueIfReferenced requests a reconcile if the model has read an object.
+func (s *source) enqueueIfReferenced(ref graph.ObjectRef) {
 	if _, referenced := s.references.Load(ref); referenced {
-		s.requestPassFor(ref)
+		s.enqueueObject(ref)
 	}
 }
 
-func (s *source) requestPassForService(o *v1.Service) {
-	s.requestPassIfReferenced(graph.ObjectRef{graph.KindService, keyOf(o)})
+func (s *source) enqueueService(o *v1.Service) {
+	s.enqueueIfReferenced(graph.ObjectRef{graph.KindService, keyOf(o)})
 	if isCompanion(o) {
-		s.requestPassFor(originalOf(o)) // Without a reference, the companion must be deleted.
+		s.enqueueObject(originalOf(o)) // Without a reference, the companion must be deleted.
 	} else {
-		s.requestPassIfReferenced(originalOf(o))
+		s.enqueueIfReferenced(originalOf(o))
 	}
 }
 
-// requestPassForSlice requests a pass if the model has read a Service that depends on slice.
-func (s *source) requestPassForSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) {
+// enqueueSlice requests a reconcile if the model has read a Service that depends on slice.
+func (s *source) enqueueSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) {
 	for _, name := range routing.ServicesOfSlice(ctx, s.Env.Tenant, slice) {
-		s.requestPassIfReferenced(graph.ObjectRef{graph.KindService, syncer.Key{Namespace: slice.Namespace, Name: name}})
+		s.enqueueIfReferenced(graph.ObjectRef{graph.KindService, syncer.Key{Namespace: slice.Namespace, Name: name}})
 	}
 }
 

@@ -217,9 +217,9 @@ func (m *Graph) readService(key types.NamespacedName) *v1.Service {
 
 func (m *Graph) AffectedServices() map[types.NamespacedName]*UsedService {
 	found := map[types.NamespacedName]*UsedService{}
-	for subject := range m.Affected {
-		if used := m.Services[subject.Key]; subject.Kind == KindService && used != nil {
-			found[subject.Key] = used
+	for ref := range m.Affected {
+		if used := m.Services[ref.Key]; ref.Kind == KindService && used != nil {
+			found[ref.Key] = used
 		}
 	}
 	return found

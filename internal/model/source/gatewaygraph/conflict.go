@@ -5,25 +5,35 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
-// resolveConflicts rejects the listeners of a Gateway and its ListenerSets (the parents) that share a port and
-// have incompatible protocols or the same hostname. The Gateway wins against its ListenerSets, and an older
-// ListenerSet against newer ones. Within one parent, none wins. A parent without a usable listener is rejected.
+// resolveConflicts rejects the listeners that cannot share their port, and then the Gateway or ListenerSets that
+// have no usable listener left. It visits them in order of precedence: the Gateway first, and then its ListenerSets
+// from oldest to newest. Each one loses against the listeners of those before it.
 func (g *Gateway) resolveConflicts() {
 	taken := map[Socket][]*Listener{}
 	for _, p := range g.AllParents() {
 		p.markConflicts(taken)
-		if p.Rejected == nil {
-			p.Rejected = p.checkServable()
-			// Another listener would otherwise serve these hostnames, without the restriction.
-			for _, l := range p.Listeners {
-				l.outlivesParent = l.hasUnsupportedField && g.Rejected == nil
-			}
-		}
+		p.rejectIfUnservable()
+
 		for _, l := range p.Listeners {
 			if l.HasPort() {
 				taken[l.Socket()] = append(taken[l.Socket()], l)
 			}
 		}
+	}
+}
+
+// rejectIfUnservable rejects p if it has no usable listener. A listener with an unsupported field keeps refusing its
+// hostnames as long as the Gateway is served. The field may be a restriction, and another listener would otherwise
+// serve those hostnames without it.
+func (p *Parent) rejectIfUnservable() {
+	if p.Rejected != nil {
+		return
+	}
+
+	p.Rejected = p.checkServable()
+	gatewayIsServed := p.Gateway.Rejected == nil
+	for _, l := range p.Listeners {
+		l.outlivesParent = l.hasUnsupportedField && gatewayIsServed
 	}
 }
 

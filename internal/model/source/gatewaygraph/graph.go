@@ -24,7 +24,8 @@ type Graph struct {
 	hub      HubObjects
 	defaults Defaults
 
-	// Affected holds the subjects of the current pass. They need not exist.
+	// Affected holds the objects whose hub objects or status may have changed. They need not exist. The caller
+	// replaces the set once it has processed them.
 	Affected sets.Set[ObjectRef]
 
 	// CRDProblems says why the installed CRDs allow no Gateways.
@@ -138,7 +139,7 @@ type ObjectRef struct {
 	Key  types.NamespacedName
 }
 
-// Input reads the tenant cluster's cache during one pass.
+// Input provides the objects that Gateways and routes refer to.
 type Input struct {
 	// Get reads an object of the core API group into the given one, and reports whether it exists.
 	Get func(ObjectRef, Object) bool
