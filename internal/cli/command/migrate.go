@@ -89,7 +89,7 @@ Exit codes:
 		},
 	}
 	c.Flags().StringVar(&o.classesFile, "write-classes", "",
-		"file for the IngressClasses and IngressClassParameters that replace ingress-nginx, which the verdicts assume")
+		"file for the IngressClasses and IngressClassParameters that replace ingress-nginx, which the results assume")
 	c.Flags().BoolVar(&o.tunnel, "tunnel", false, "assume that the cluster joins with --tunnel, so that proxies reach its Pods")
 	o.add(c, "json", "yaml")
 	c.Flags().StringArrayVarP(&o.filenames, "filename", "f", nil,

@@ -84,7 +84,7 @@ func (c *class) loseRestriction(format string, args ...any) {
 }
 
 // findingsFor returns the findings about the class's settings that affect ing. Many of them matter only for
-// some Ingresses, such as those with a certain annotation, and must not change the verdicts of other hosts.
+// some Ingresses, such as those with a certain annotation, and must not change the results of other hosts.
 func (c *class) findingsFor(ing *networkingv1.Ingress) []Finding {
 	var findings []Finding
 	for _, d := range c.differences {

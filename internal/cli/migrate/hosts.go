@@ -39,7 +39,7 @@ type candidate struct {
 }
 
 // newCandidate prepares an Ingress for the migration check. It applies the default annotations of the planned class,
-// and collects what the later steps need. Each of the hosts gets a verdict. The locations (host and path) let mainOf
+// and collects what the later steps need. Each of the hosts gets a result. The locations (host and path) let mainOf
 // pair a canary with its main Ingress. The backend Services are checked for problems, such as a node port that would
 // bypass the Ingress's restrictions.
 func newCandidate(ing *networkingv1.Ingress, class *class) *candidate {
@@ -127,7 +127,7 @@ type hostCheck struct {
 }
 
 // checkHosts predicts for each host of the classes' Ingresses whether it can move to Fairlead. It returns those
-// verdicts, and the order in which to move the Ingresses. It also adds to each class's result the findings about its
+// results, and the order in which to move the Ingresses. It also adds to each class's result the findings about its
 // settings that affect one of its Ingresses.
 func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 	h := &hostCheck{
@@ -187,7 +187,7 @@ func checkHosts(o *Objects, classes []*class) ([]Result, []Move) {
 	return results, h.moves()
 }
 
-// result returns the verdict for host in the class of c.
+// result returns the result for host in the class of c.
 func (h *hostCheck) result(c *candidate, host string) *Result {
 	key := hostKey{host: host, class: c.class.result.Name}
 	if h.results[key] == nil {

@@ -41,7 +41,7 @@ type Finding struct {
 	Difference ingressnginx.DifferenceID `json:"difference,omitempty"`
 }
 
-// Result is the verdict for a host, a Service, a control plane or a class. Its state is that of its worst finding.
+// Result is the result for a host, a Service, a control plane or a class. Its state is that of its worst finding.
 // For a host, that includes the findings of its class that concern it.
 type Result struct {
 	Name  string `json:"name"`
@@ -88,7 +88,7 @@ type Report struct {
 	Moves []Move `json:"moves"`
 	// GatewayAPI holds Gateways, routes, and the policies of other implementations.
 	GatewayAPI []GatewayResult `json:"gatewayAPI,omitempty"`
-	// Manifests holds the IngressClasses and IngressClassParameters that the verdicts assume.
+	// Manifests holds the IngressClasses and IngressClassParameters that the results assume.
 	Manifests []any `json:"manifests,omitempty"`
 	// Notes says what could not be checked.
 	Notes []string `json:"notes,omitempty"`
@@ -201,7 +201,7 @@ func writeSharedFindings(p *output.Printer, kind string, results []Result) map[s
 	return references
 }
 
-// writeResults prints the verdict and the findings for each class, host or Service. kind is the word that starts each
+// writeResults prints the result and the findings for each class, host or Service. kind is the word that starts each
 // entry.
 func writeResults(p *output.Printer, kind string, results []Result) {
 	references := writeSharedFindings(p, kind, results)

@@ -30,7 +30,7 @@ func newExposed(svc *corev1.Service) *exposed {
 	return &exposed{svc: svc, want: want, addresses: addresses}
 }
 
-// checkServices returns a verdict for each Service of type LoadBalancer that could move to Fairlead. It omits those
+// checkServices returns a result for each Service of type LoadBalancer that could move to Fairlead. It omits those
 // that lead to Fairlead's own proxies, and those with the class of a product other than MetalLB or kube-vip.
 func checkServices(o *Objects) []Result {
 	var all []*exposed

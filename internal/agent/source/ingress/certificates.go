@@ -181,7 +181,7 @@ func (b *builder) inheritsCertificate(ctx context.Context, host string, a arbite
 	b.refreshHostsLater() // No watch reports a change of the wildcard's certificate.
 
 	served, err := a.virtualHostsNamed(ctx, wildcard)
-	owner := b.verdicts[host].owner.namespace
+	owner := b.hostDecisions[host].owner.namespace
 	return slices.ContainsFunc(served, func(v v1alpha1.VirtualHost) bool { return v.Certificate != "" && v.Owner == owner }), err
 }
 

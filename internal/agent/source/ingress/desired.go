@@ -42,8 +42,8 @@ type builder struct {
 
 	set      syncer.Objects
 	problems feedback.Problems
-	// verdicts is keyed by host. It is nil if the Tenant merges namespaces.
-	verdicts map[string]verdict
+	// hostDecisions is keyed by host. It is nil if the Tenant merges namespaces.
+	hostDecisions map[string]hostDecision
 	// hasConflict is true if another namespace owns a host of the Ingress.
 	hasConflict bool
 	// notices holds the events for the other side of each conflict, by the message of its problem.

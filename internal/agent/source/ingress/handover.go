@@ -75,7 +75,7 @@ func (b *builder) holdSharedHosts(ctx context.Context, a arbiter, desired *v1alp
 }
 
 func (b *builder) isDeniedAnyHost() bool {
-	for _, v := range b.verdicts {
+	for _, v := range b.hostDecisions {
 		if !v.allowed {
 			return true
 		}
@@ -158,7 +158,7 @@ func (b *builder) joinsWithOthers(at placement, name string) bool {
 		return true
 	}
 
-	owner := b.verdicts[name].owner.namespace
+	owner := b.hostDecisions[name].owner.namespace
 	isGuest := owner != "" && owner != b.key.Namespace
 	isHeld := b.route != nil && slices.ContainsFunc(b.route.Spec.VirtualHosts, func(host v1alpha1.VirtualHost) bool {
 		return host.Rejected && slices.Contains(routespec.Hostnames(host), name)

@@ -40,7 +40,7 @@ func (b *builder) readNeighbors(ctx context.Context, in *ingressnginx.Input, a a
 			leftBehind.Insert(ingressnginx.WithOtherPaths(foreign, served, host)...)
 		}
 
-		neighbors[host], err = a.contributors(ctx, in.Main, host, b.verdicts[host].owner.namespace, served)
+		neighbors[host], err = a.contributors(ctx, in.Main, host, b.hostDecisions[host].owner.namespace, served)
 		if err != nil {
 			return err
 		}

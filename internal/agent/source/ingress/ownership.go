@@ -25,8 +25,8 @@ import (
 // maxClaims limits the hosts of one Ingress to as many as a Route can refuse. The others are not used.
 const maxClaims = routespec.MaxVirtualHosts * routespec.MaxHostnames
 
-// verdict says whether a namespace may use a host.
-type verdict struct {
+// hostDecision says whether a namespace may use a host.
+type hostDecision struct {
 	allowed bool
 	// owner has the host, or the wildcard that excludes the namespace.
 	owner reservation
@@ -45,7 +45,7 @@ func (b *builder) recordOwners(hosts []v1alpha1.VirtualHost) {
 	for i := range hosts {
 		owners := sets.New[string]()
 		for _, name := range routespec.Hostnames(hosts[i]) {
-			owners.Insert(b.verdicts[name].owner.namespace)
+			owners.Insert(b.hostDecisions[name].owner.namespace)
 		}
 
 		hosts[i].Owner = ""
@@ -83,7 +83,7 @@ func hostsOfSpec(spec *v1alpha1.RouteSpec) []string {
 }
 
 // claimHosts decides which of its hostnames the Ingress may serve. A hostname belongs to the first namespace that
-// uses it, and others need that namespace's consent. It stores the decisions in b.verdicts and in.Access, sets the
+// uses it, and others need that namespace's consent. It stores the decisions in b.hostDecisions and in.Access, sets the
 // generated name in in.Hostname, and reports the conflicts.
 func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRoute *v1alpha1.Route, a arbiter) error {
 	hostname, err := a.generatedHostname(ctx, in.Main, mainRoute)
@@ -104,14 +104,14 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 		ingressnginx.ReportExcess(&b.problems, "hosts")
 	}
 
-	// The current hosts stay in the hub if it rejects the update, so they need a verdict too.
+	// The current hosts stay in the hub if it rejects the update, so they need a decision too.
 	var current []string
 	if b.route != nil {
 		current = hostsOfSpec(&b.route.Spec)
 	}
 
 	b.conflicts.remove(b.key)
-	b.verdicts = map[string]verdict{}
+	b.hostDecisions = map[string]hostDecision{}
 	in.Access = ingressnginx.Access{}
 	if err := b.checkHosts(ctx, in, a, slices.Concat(wanted, current)); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (b *builder) claimHosts(ctx context.Context, in *ingressnginx.Input, mainRo
 	return nil
 }
 
-// checkHosts decides whether the Ingress's namespace may use each of hosts, and adds the results to b.verdicts and
+// checkHosts decides whether the Ingress's namespace may use each of hosts, and adds the results to b.hostDecisions and
 // in.Access. It skips the hosts that are already decided.
 func (b *builder) checkHosts(ctx context.Context, in *ingressnginx.Input, a arbiter, hosts []string) error {
 	for _, host := range hosts {
@@ -131,7 +131,7 @@ func (b *builder) checkHosts(ctx context.Context, in *ingressnginx.Input, a arbi
 		if err != nil {
 			return err
 		}
-		b.verdicts[host] = v
+		b.hostDecisions[host] = v
 		in.Access[host] = ingressnginx.HostAccess{Allowed: v.allowed, Restricted: v.restricted}
 
 		// No watch event announces the end of a reservation.
@@ -164,15 +164,15 @@ func (a arbiter) generatedHostname(ctx context.Context, ing *networkingv1.Ingres
 
 // checkHost decides whether ing may use host. It may if its namespace owns the host or has the owner's consent. A
 // host without an owner is reserved for that namespace, unless another namespace's wildcard covers it.
-func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host string) (verdict, error) {
+func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host string) (hostDecision, error) {
 	owner, err := a.owner(ctx, host)
 	if err != nil {
-		return verdict{}, err
+		return hostDecision{}, err
 	}
 	if owner.namespace == "" {
 		refusal, err := a.refusalByWildcard(ctx, ing, host)
 		if err != nil {
-			return verdict{}, err
+			return hostDecision{}, err
 		}
 		if refusal != nil {
 			return *refusal, nil
@@ -180,19 +180,19 @@ func (a arbiter) checkHost(ctx context.Context, ing *networkingv1.Ingress, host 
 		owner = a.reservations.reserve(claimOn(host, a.at), ing.Namespace)
 	}
 	if owner.namespace == ing.Namespace {
-		return verdict{allowed: true, owner: owner}, nil
+		return hostDecision{allowed: true, owner: owner}, nil
 	}
 
 	holders, err := a.claimants(ctx, host, owner.namespace)
 	if err != nil {
-		return verdict{}, err
+		return hostDecision{}, err
 	}
 	allowed, err := a.admits(ctx, host, owner.namespace, holders, ing.Namespace)
 	if err != nil {
-		return verdict{}, err
+		return hostDecision{}, err
 	}
 	if allowed {
-		return verdict{allowed: true, owner: owner}, nil
+		return hostDecision{allowed: true, owner: owner}, nil
 	}
 	return a.deny(ctx, ing, host, owner, holders)
 }
@@ -211,9 +211,9 @@ func (a arbiter) admits(ctx context.Context, host, owner string, holders []*netw
 	return serving.Has(namespace), err
 }
 
-// refusalByWildcard returns the verdict for a host without an owner if the wildcard of another namespace
+// refusalByWildcard returns the decision for a host without an owner if the wildcard of another namespace
 // covers it, and otherwise nil.
-func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingress, host string) (*verdict, error) {
+func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingress, host string) (*hostDecision, error) {
 	wildcard := routespec.WildcardOver(host)
 	if wildcard == "" || host == hashedHostname(ing, a.at.domain) {
 		return nil, nil
@@ -235,21 +235,21 @@ func (a arbiter) refusalByWildcard(ctx context.Context, ing *networkingv1.Ingres
 	return &refusal, err
 }
 
-// deny returns the verdict that refuses ing a host which another namespace owns. holders are that namespace's
+// deny returns the decision that refuses ing a host which another namespace owns. holders are that namespace's
 // Ingresses for the host, oldest first. It also records the conflict, so that ing is reconciled again when another
 // Ingress of its own namespace changes.
 func (a arbiter) deny(
 	ctx context.Context, ing *networkingv1.Ingress, host string, owner reservation, holders []*networkingv1.Ingress,
-) (verdict, error) {
+) (hostDecision, error) {
 	// This comes first, so that a concurrent change of a neighbor causes another reconcile.
 	a.conflicts.add(client.ObjectKeyFromObject(ing))
 
 	neighbors, err := a.claimants(ctx, host, ing.Namespace)
 	if err != nil {
-		return verdict{}, err
+		return hostDecision{}, err
 	}
 
-	v := verdict{owner: owner}
+	v := hostDecision{owner: owner}
 	if len(holders) > 0 {
 		v.holder = holders[0]
 	}
@@ -264,9 +264,9 @@ func (a arbiter) deny(
 // only the namespace and name of the other side.
 func (b *builder) reportConflicts(wanted []string) {
 	hostsOf := map[string][]string{}
-	verdictOf := map[string]verdict{}
+	decisionOf := map[string]hostDecision{}
 	for _, host := range wanted {
-		v := b.verdicts[host]
+		v := b.hostDecisions[host]
 		if v.allowed {
 			continue
 		}
@@ -275,14 +275,14 @@ func (b *builder) reportConflicts(wanted []string) {
 			other += "/" + v.holder.Name
 		}
 		hostsOf[other] = append(hostsOf[other], cmp.Or(host, "unlisted hosts"))
-		verdictOf[other] = v
+		decisionOf[other] = v
 	}
 
 	b.hasConflict = len(hostsOf) > 0
 	b.notices = map[string]syncer.Event{}
 	for _, other := range slices.Sorted(maps.Keys(hostsOf)) {
 		hosts := diagnostic.List(hostsOf[other], 3)
-		holder := verdictOf[other].holder
+		holder := decisionOf[other].holder
 		if holder == nil {
 			const format = "This Ingress does not serve %s because namespace %s used them first and still has a reservation; " +
 				"use other hosts, or wait until %d minutes after that namespace stopped serving them"
@@ -330,7 +330,7 @@ func hostReferences(ing *networkingv1.Ingress) []string {
 	return refs.UnsortedList()
 }
 
-// affectedByClaims returns the Ingresses whose verdicts depend on a changed Ingress: those that its
+// affectedByClaims returns the Ingresses whose decisions depend on a changed Ingress: those that its
 // consent may apply to, and the neighbors with a conflict, whose aliases depend on its restrictions.
 func (r *adapter) affectedByClaims(ctx context.Context, e syncer.WatchEvent[*networkingv1.Ingress]) []syncer.Key {
 	keys := r.conflicts.in(e.Object.Namespace)
@@ -342,7 +342,7 @@ func (r *adapter) affectedByClaims(ctx context.Context, e syncer.WatchEvent[*net
 	return keys
 }
 
-// keepsClaims reports whether e is an update of nothing that a verdict depends on, such as the status.
+// keepsClaims reports whether e is an update of nothing that a decision depends on, such as the status.
 func keepsClaims(e syncer.WatchEvent[*networkingv1.Ingress]) bool {
 	return e.Type == syncer.Updated &&
 		e.Object.DeletionTimestamp == nil &&

@@ -129,7 +129,7 @@ func (w *world) add(ing *networkingv1.Ingress) {
 	w.settle()
 }
 
-// settle waits for the agent, and then does what the manager does with the budget's verdicts.
+// settle waits for the agent, and then does what the manager does with the budget's decisions.
 func (w *world) settle() {
 	w.advance(20 * time.Second)
 	routes := w.routes()

@@ -142,14 +142,14 @@ type forwardingInput struct {
 	published publication
 	// takenOver is true if another controller publishes the address, so that Nodes always accept it.
 	takenOver bool
-	// verdict is the LoadBalancer's current DirectForwarding condition, or the zero value.
-	verdict metav1.Condition
+	// probeResult is the LoadBalancer's current DirectForwarding condition, or the zero value.
+	probeResult metav1.Condition
 	// publishedFor is how long the address has been published for direct forwarding.
 	publishedFor time.Duration
 }
 
 // chooseForwarding returns the next step between NAT and direct forwarding for a Service. The proxies first
-// test the network (stateProbing), and their result is in.verdict. in.request is a fingerprint of the relevant
+// test the network (stateProbing), and their result is in.probeResult. in.request is a fingerprint of the relevant
 // settings. A switch resets connections, so a Service that has clients keeps its mode until those settings
 // change, or until a proxy cannot serve it in that mode.
 func chooseForwarding(in forwardingInput) forwarding {
@@ -168,9 +168,9 @@ func chooseForwarding(in forwardingInput) forwarding {
 		switch {
 		case !sameRequest:
 			return enter(stateProbing)
-		case in.verdict.Status == metav1.ConditionFalse:
-			return fallBack(in.verdict.Message)
-		case in.verdict.Status != metav1.ConditionTrue: // Only a verdict ends a probe. checkProgress reports a long wait.
+		case in.probeResult.Status == metav1.ConditionFalse:
+			return fallBack(in.probeResult.Message)
+		case in.probeResult.Status != metav1.ConditionTrue: // Only a result ends a probe. checkProgress reports a long wait.
 			return enter(stateProbing)
 		case hasNATClients, in.published == publishedForDirect && in.publishedFor < switchDelay:
 			return enter(stateSwitching)
@@ -179,10 +179,10 @@ func chooseForwarding(in forwardingInput) forwarding {
 
 	case stateDirect:
 		switch {
-		case in.verdict.Reason == clusterv1.ReasonNotSupported: // An edit selected an unsuitable address.
-			return fallBack(in.verdict.Message)
-		case in.verdict.Reason == clusterv1.ReasonDirectForwardingBlocked:
-			return fallBack(in.verdict.Message)
+		case in.probeResult.Reason == clusterv1.ReasonNotSupported: // An edit selected an unsuitable address.
+			return fallBack(in.probeResult.Message)
+		case in.probeResult.Reason == clusterv1.ReasonDirectForwardingBlocked:
+			return fallBack(in.probeResult.Message)
 		case hasNATClients: // The hub was restored from a backup.
 			return fallBack(causeAlreadyServed)
 		case !sameRequest && in.recorded.request != "" && !in.forced:
@@ -309,8 +309,8 @@ func usesDiscardPorts(l *clusterv1.LoadBalancer) bool {
 	return translate.RequestsDirect(l) && slices.ContainsFunc(l.Spec.Ports, isDiscard)
 }
 
-// directVerdict returns the current DirectForwarding condition of l, or the zero value. l may be nil.
-func directVerdict(l *clusterv1.LoadBalancer) metav1.Condition {
+// probeResultOf returns the current DirectForwarding condition of l, or the zero value. l may be nil.
+func probeResultOf(l *clusterv1.LoadBalancer) metav1.Condition {
 	if l == nil {
 		return metav1.Condition{}
 	}

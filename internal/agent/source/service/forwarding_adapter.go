@@ -28,7 +28,7 @@ func (r *adapter) planForwarding(
 	if last, _ := syncer.Pending(r.writer, hubname.For(key), l); last != nil && recordedForwarding(last) != recordedForwarding(l) {
 		l = last
 	}
-	in.recorded, in.verdict = recordedForwarding(l), directVerdict(l)
+	in.recorded, in.probeResult = recordedForwarding(l), probeResultOf(l)
 	in.publishedFor = elapsedWhile(&r.publishedDirect, key, in.published == publishedForDirect)
 
 	class := r.Defaults.LoadBalancerClass(cmp.Or(className, deref(l).Spec.ClassName, r.Defaults.Class()))

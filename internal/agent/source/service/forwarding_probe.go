@@ -34,7 +34,7 @@ type probeHistory struct {
 // unreachable API server. If an outage may have made the test fail, it returns stateProbing instead of next.
 func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forwardingInput, next forwarding) forwarding {
 	wasProbing := in.recorded.state == stateProbing
-	failed := wasProbing && next.fallback != "" && in.verdict.Reason != clusterv1.ReasonNotSupported
+	failed := wasProbing && next.fallback != "" && in.probeResult.Reason != clusterv1.ReasonNotSupported
 	if !wasProbing && next.state != stateProbing {
 		r.probes.Delete(key)
 	}
@@ -70,7 +70,7 @@ func (r *adapter) superviseProbe(ctx context.Context, key syncer.Key, in forward
 		history.interrupted = true
 	case history.interrupted:
 		history = probeHistory{trustedAfter: time.Now().Add(probeRecoveryDelay)}
-	case directVerdict(live).Status == in.verdict.Status:
+	case probeResultOf(live).Status == in.probeResult.Status:
 		return next
 	}
 	return undecided

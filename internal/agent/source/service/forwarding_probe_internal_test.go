@@ -39,15 +39,15 @@ func failedVerdict() metav1.Condition {
 
 func TestOutagePostponesFallbackToNAT(t *testing.T) {
 	for name, c := range map[string]struct {
-		verdict, hub, tenant, setup, want time.Duration
-		restarted                         bool
+		probeResult, hub, tenant, setup, want time.Duration
+		restarted                             bool
 	}{
-		"no outage":    {verdict: 10 * time.Second, want: 10 * time.Second},
-		"late verdict": {verdict: 20 * time.Minute, want: 20 * time.Minute},
-		"hub":          {hub: 10 * time.Minute, want: 10*time.Minute + probeRecoveryDelay},
-		"tenant":       {tenant: time.Minute, want: time.Minute + probeRecoveryDelay},
-		"setup":        {setup: 20 * time.Minute, want: 20*time.Minute + probeRecoveryDelay},
-		"new leader":   {restarted: true, want: probeRecoveryDelay},
+		"no outage":        {probeResult: 10 * time.Second, want: 10 * time.Second},
+		"late probeResult": {probeResult: 20 * time.Minute, want: 20 * time.Minute},
+		"hub":              {hub: 10 * time.Minute, want: 10*time.Minute + probeRecoveryDelay},
+		"tenant":           {tenant: time.Minute, want: time.Minute + probeRecoveryDelay},
+		"setup":            {setup: 20 * time.Minute, want: 20*time.Minute + probeRecoveryDelay},
+		"new leader":       {restarted: true, want: probeRecoveryDelay},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
@@ -66,8 +66,8 @@ func TestOutagePostponesFallbackToNAT(t *testing.T) {
 			var elapsed time.Duration
 			for in.recorded.fallback == "" && elapsed < time.Hour {
 				elapsed = time.Since(start)
-				if elapsed >= c.verdict {
-					in.verdict = failedVerdict()
+				if elapsed >= c.probeResult {
+					in.probeResult = failedVerdict()
 				}
 				in.recorded = r.superviseProbe(t.Context(), key, in, chooseForwarding(in))
 				if got := r.probeSetupOutcome(key); (got != Outcome{}) != (elapsed < c.setup) {

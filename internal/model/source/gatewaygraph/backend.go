@@ -166,6 +166,7 @@ func (b *Binding) findService(to ObjectRef) (*v1.Service, *diagnostic.Problem) {
 	return s, nil
 }
 
+// IsExternalName reports whether s stands for a DNS name instead of Pods.
 func IsExternalName(s *v1.Service) bool { return s.Spec.Type == v1.ServiceTypeExternalName }
 
 // checkExternalName returns a problem if s names another Service. The resolver checks the addresses of others.
@@ -190,35 +191,36 @@ type UsedService struct {
 // useService returns a Service, or nil if it does not exist. It records that r depends on the Service, so that a
 // change to the Service translates r again. If the translation reads another field of the result, graph.sameForRoutes
 // must compare that field too.
-func (m *Graph) useService(r *Route, ref ObjectRef) *v1.Service {
-	used := m.Services[ref.Key]
+func (gr *Graph) useService(r *Route, ref ObjectRef) *v1.Service {
+	used := gr.Services[ref.Key]
 	if used == nil {
-		used = &UsedService{object: m.readService(ref.Key), Routes: sets.New[*Route](), Ports: map[string]*ServicePort{}}
-		m.Services[ref.Key] = used
+		used = &UsedService{object: gr.readService(ref.Key), Routes: sets.New[*Route](), Ports: map[string]*ServicePort{}}
+		gr.Services[ref.Key] = used
 	}
 
 	used.Routes.Insert(r)
-	m.Affected.Insert(ref)
+	gr.Affected.Insert(ref)
 	r.onRemoval(func() {
 		used.Routes.Delete(r)
-		m.Affected.Insert(ref)
+		gr.Affected.Insert(ref)
 	})
 	return used.object
 }
 
 // readService returns nil if the Service does not exist.
-func (m *Graph) readService(key types.NamespacedName) *v1.Service {
+func (gr *Graph) readService(key types.NamespacedName) *v1.Service {
 	s := &v1.Service{}
-	if !m.Input.Get(ObjectRef{KindService, key}, s) {
+	if !gr.Input.Get(ObjectRef{KindService, key}, s) {
 		return nil
 	}
 	return s
 }
 
-func (m *Graph) AffectedServices() map[types.NamespacedName]*UsedService {
+// AffectedServices returns the entries of gr.Services that are in gr.Affected.
+func (gr *Graph) AffectedServices() map[types.NamespacedName]*UsedService {
 	found := map[types.NamespacedName]*UsedService{}
-	for ref := range m.Affected {
-		if used := m.Services[ref.Key]; ref.Kind == KindService && used != nil {
+	for ref := range gr.Affected {
+		if used := gr.Services[ref.Key]; ref.Kind == KindService && used != nil {
 			found[ref.Key] = used
 		}
 	}
@@ -226,8 +228,8 @@ func (m *Graph) AffectedServices() map[types.NamespacedName]*UsedService {
 }
 
 // addPort returns the ServicePort that all routes share for a port.
-func (m *Graph) addPort(s *v1.Service, port v1.ServicePort) *ServicePort {
-	ports := m.Services[keyOf(s)].Ports
+func (gr *Graph) addPort(s *v1.Service, port v1.ServicePort) *ServicePort {
+	ports := gr.Services[keyOf(s)].Ports
 	id := portName(s, port) + "/" + string(port.Protocol)
 	if ports[id] == nil {
 		ports[id] = &ServicePort{ID: id, Service: s, Port: port, Routes: sets.New[*Route]()}

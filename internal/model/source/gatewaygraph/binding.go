@@ -36,10 +36,12 @@ type Binding struct {
 	Rejected *diagnostic.Problem
 }
 
+// HubName returns the name of the Route in the hub.
 func (b *Binding) HubName() string {
 	return hubname.Hashed(b.Route.GetName(), b.Route.Kind, b.Route.GetNamespace(), keyOf(b.Gateway))
 }
 
+// HubID identifies the Route in the hub.
 func (b *Binding) HubID() HubID {
 	return HubID{b.HubName(), hubname.OriginFor(b.Route.Kind, keyOf(b.Route))}
 }

@@ -29,8 +29,10 @@ type Parent struct {
 // HubName returns the name of the LoadBalancer or Route for a parent.
 func (p *Parent) HubName() string { return hubname.Hashed(p.GetName(), p.Kind, p.GetNamespace()) }
 
+// HubID identifies the LoadBalancer or Route for a parent.
 func (p *Parent) HubID() HubID { return HubID{p.HubName(), hubname.OriginFor(p.Kind, keyOf(p))} }
 
+// Gateway is a Gateway of one of Fairlead's classes, with the settings of its LoadBalancer.
 type Gateway struct {
 	*Parent
 	spec   *gwv1.GatewaySpec
@@ -62,46 +64,46 @@ func (g *Gateway) AllParents() []*Parent { return append([]*Parent{g.Parent}, g.
 // addGateway adds a Gateway and its listeners to the graph if it belongs to Fairlead. An invalid Gateway is
 // added too, with the reason in g.rejected, so that its status can report it. class is nil if its GatewayClass
 // does not exist.
-func (m *Graph) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
+func (gr *Graph) addGateway(o *gwv1.Gateway, class *gwv1.GatewayClass) {
 	g := &Gateway{spec: &o.Spec, Status: &o.Status}
 	g.Parent = &Parent{Object: o, Kind: KindGateway, Gateway: g}
-	g.Current = FindOwn(m.hub.LoadBalancers, g.HubID())
+	g.Current = FindOwn(gr.hub.LoadBalancers, g.HubID())
 	if o.DeletionTimestamp != nil || !g.belongsToFairlead(class) {
 		return
 	}
-	m.Gateways = append(m.Gateways, g)
-	m.Parents[ObjectRef{KindGateway, keyOf(o)}] = g.Parent
+	gr.Gateways = append(gr.Gateways, g)
+	gr.Parents[ObjectRef{KindGateway, keyOf(o)}] = g.Parent
 
 	if class != nil {
-		g.Rejected = m.configure(g, class)
+		g.Rejected = gr.configure(g, class)
 	} else {
-		g.Rejected = m.configureWithoutClass(g)
+		g.Rejected = gr.configureWithoutClass(g)
 	}
 	g.Rejected = diagnostic.First(
-		UnsupportedVersion(m.CRDProblems),
+		UnsupportedVersion(gr.CRDProblems),
 		checkReadable(gwv1.GatewayReasonInvalid, KindGateway, o),
 		checkDefaultRoutability(o),
 		g.Rejected,
 	)
 	if g.Rejected == nil && g.Current == nil {
-		g.Rejected = m.reserveLoadBalancer(g.HubName())
+		g.Rejected = gr.reserveLoadBalancer(g.HubName())
 	}
 	if o.Spec.TLS != nil && o.Spec.TLS.Backend != nil && o.Spec.TLS.Backend.ClientCertificateRef != nil {
 		ref := *o.Spec.TLS.Backend.ClientCertificateRef
-		g.clientCertificate, g.unresolved = m.addCertificate(g.Parent, ref, string(gwv1.GatewayReasonInvalidClientCertificateRef))
+		g.clientCertificate, g.unresolved = gr.addCertificate(g.Parent, ref, string(gwv1.GatewayReasonInvalidClientCertificateRef))
 	}
 	for _, spec := range o.Spec.Listeners {
-		m.addListener(g.Parent, spec)
+		gr.addListener(g.Parent, spec)
 	}
 }
 
 // reserveLoadBalancer claims the name for a Gateway's new LoadBalancer. Names are hashed and can collide, so it
 // returns a problem if another Gateway already has or has claimed the name.
-func (m *Graph) reserveLoadBalancer(name string) *diagnostic.Problem {
-	if m.hub.LoadBalancers[name] != nil || m.newLoadBalancers.Has(name) {
+func (gr *Graph) reserveLoadBalancer(name string) *diagnostic.Problem {
+	if gr.hub.LoadBalancers[name] != nil || gr.newLoadBalancers.Has(name) {
 		return diagnostic.Problemf(clusterv1.ReasonNameConflict, "another Gateway has the load balancer name %s; rename this Gateway", name)
 	}
-	m.newLoadBalancers.Insert(name)
+	gr.newLoadBalancers.Insert(name)
 	return nil
 }
 
@@ -114,18 +116,18 @@ func (g *Gateway) belongsToFairlead(class *gwv1.GatewayClass) bool {
 }
 
 // configure derives the settings of the LoadBalancer, and returns why the Gateway cannot be accepted.
-func (m *Graph) configure(g *Gateway, class *gwv1.GatewayClass) *diagnostic.Problem {
+func (gr *Graph) configure(g *Gateway, class *gwv1.GatewayClass) *diagnostic.Problem {
 	annotations := g.annotations(class.Annotations)
 	g.allAnnotations = annotations
 	addressProblem := g.setAddresses(annotations)
 	rangeProblem := g.setSourceRanges(annotations)
-	classProblem := m.selectClass(g, lbclass.RequestOf(annotations))
+	classProblem := gr.selectClass(g, lbclass.RequestOf(annotations))
 	return diagnostic.First(g.checkParameters(), CheckGatewayClass(class), addressProblem, rangeProblem, classProblem)
 }
 
 // configureWithoutClass is like configure, for a Gateway whose GatewayClass was deleted. Its restrictions
 // and addresses may have come from the annotations of that class, so it keeps those of its LoadBalancer.
-func (m *Graph) configureWithoutClass(g *Gateway) *diagnostic.Problem {
+func (gr *Graph) configureWithoutClass(g *Gateway) *diagnostic.Problem {
 	var closedProblem *diagnostic.Problem
 	if len(g.Current.Spec.Ports) == 0 {
 		closedProblem = diagnostic.Problemf(gwv1.GatewayReasonInvalidParameters, "GatewayClass %s does not exist; create it", g.spec.GatewayClassName)
@@ -147,7 +149,7 @@ func (m *Graph) configureWithoutClass(g *Gateway) *diagnostic.Problem {
 
 	var classProblem *diagnostic.Problem
 	if request := lbclass.RequestOf(annotations); request.InternalBy() != "" {
-		classProblem = m.selectClass(g, request)
+		classProblem = gr.selectClass(g, request)
 	} else {
 		current := lbclass.CurrentOf(g.Current)
 		g.Class = lbclass.Choice{Outcome: lbclass.Selected, Class: current.Class, Record: current.Record}
@@ -166,6 +168,7 @@ func (g *Gateway) annotations(ofClass map[string]string) map[string]string {
 	return merged
 }
 
+// CheckGatewayClass returns why Fairlead cannot accept one of its classes, or nil.
 func CheckGatewayClass(class *gwv1.GatewayClass) *diagnostic.Problem {
 	if class.Spec.ParametersRef == nil {
 		return checkReadable(gwv1.GatewayClassReasonInvalidParameters, KindGatewayClass, class)
@@ -196,20 +199,20 @@ func (g *Gateway) setSourceRanges(annotations map[string]string) *diagnostic.Pro
 	return nil
 }
 
-func (m *Graph) chooseClass(g *Gateway, request lbclass.Request) lbclass.Choice {
+func (gr *Graph) chooseClass(g *Gateway, request lbclass.Request) lbclass.Choice {
 	var current lbclass.Current
 	if g.Current != nil && g.Current.DeletionTimestamp == nil {
 		current = lbclass.CurrentOf(g.Current)
 	}
-	settings := lbclass.Settings{Tenant: m.defaults.Tenant(), Default: m.defaults.Class(), Check: m.defaults.CheckClass}
+	settings := lbclass.Settings{Tenant: gr.defaults.Tenant(), Default: gr.defaults.Class(), Check: gr.defaults.CheckClass}
 	return lbclass.Select(request, current, settings)
 }
 
 // selectClass selects the LoadBalancerClass, and returns why the Gateway cannot be served in any.
-func (m *Graph) selectClass(g *Gateway, request lbclass.Request) *diagnostic.Problem {
+func (gr *Graph) selectClass(g *Gateway, request lbclass.Request) *diagnostic.Problem {
 	request.Pinned = request.Pinned || len(g.LoadBalancer.Addresses)+len(g.LoadBalancer.AddressPools) > 0
 	g.ClassRequest = &request
-	g.Class = m.chooseClass(g, request)
+	g.Class = gr.chooseClass(g, request)
 
 	problem := g.Class.Problem
 	switch g.Class.Outcome {
@@ -227,34 +230,34 @@ func (m *Graph) selectClass(g *Gateway, request lbclass.Request) *diagnostic.Pro
 // addListenerSet adds a ListenerSet, which contributes listeners to a Gateway, if that Gateway belongs to
 // Fairlead. A set from a namespace that the Gateway does not allow is added without listeners, so that its
 // status can report the refusal.
-func (m *Graph) addListenerSet(o *gwv1.ListenerSet) {
+func (gr *Graph) addListenerSet(o *gwv1.ListenerSet) {
 	ref := o.Spec.ParentRef
-	owner := m.findParent(o, gwv1.ParentReference{Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name})
+	owner := gr.findParent(o, gwv1.ParentReference{Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name})
 	if owner == nil || owner.Kind != KindGateway {
 		return
 	}
 	g := owner.Gateway
 	set := &Parent{Object: o, Kind: KindListenerSet, Gateway: g}
 	g.ListenerSets = append(g.ListenerSets, set)
-	m.Parents[ObjectRef{KindListenerSet, keyOf(o)}] = set
+	gr.Parents[ObjectRef{KindListenerSet, keyOf(o)}] = set
 
-	if !m.allowsListenerSet(g, o.Namespace) {
+	if !gr.allowsListenerSet(g, o.Namespace) {
 		set.Rejected = diagnostic.Problemf(gwv1.ListenerSetReasonNotAllowed,
 			"Gateway %s does not allow ListenerSets from this namespace; ask its owner to change spec.allowedListeners", keyOf(g))
 		return
 	}
 	set.Rejected = checkReadable(gwv1.ListenerSetReasonInvalid, KindListenerSet, o)
 	for _, entry := range o.Spec.Listeners {
-		m.addListener(set, gwv1.Listener(entry))
+		gr.addListener(set, gwv1.Listener(entry))
 	}
 }
 
-func (m *Graph) allowsListenerSet(g *Gateway, namespace string) bool {
+func (gr *Graph) allowsListenerSet(g *Gateway, namespace string) bool {
 	if g.spec.AllowedListeners == nil || g.spec.AllowedListeners.Namespaces == nil {
 		return false
 	}
 	allowed := g.spec.AllowedListeners.Namespaces
-	return m.allowsNamespace(ptr.Deref(allowed.From, gwv1.NamespacesFromNone), allowed.Selector, g.GetNamespace(), namespace)
+	return gr.allowsNamespace(ptr.Deref(allowed.From, gwv1.NamespacesFromNone), allowed.Selector, g.GetNamespace(), namespace)
 }
 
 // PublishedAddresses returns spec.PublishedAddresses for the Gateway's LoadBalancer. A new LoadBalancer gets

@@ -69,7 +69,7 @@ type Defaults interface {
 	TargetType() v1alpha1.TargetType
 }
 
-// New returns an empty graph of a cluster's Gateway API configuration, which build then fills. The agent
+// New returns an empty graph of a cluster's Gateway API configuration, which Build then fills. The agent
 // derives hub objects and status from it, and "migrate check" its predictions.
 func New(in *Input, hub HubObjects, defaults Defaults) *Graph {
 	return &Graph{
@@ -95,40 +95,40 @@ func New(in *Input, hub HubObjects, defaults Defaults) *Graph {
 }
 
 // Build fills an empty graph. It validates the objects, attaches routes to listeners, and reads only the caches.
-func (m *Graph) Build(objects map[ObjectRef]Object) {
+func (gr *Graph) Build(objects map[ObjectRef]Object) {
 	for _, grant := range objectsOf[*gwv1.ReferenceGrant](objects) {
 		if CheckGrantReadable(grant) == nil {
-			m.grants[grant.Namespace] = append(m.grants[grant.Namespace], grant)
+			gr.grants[grant.Namespace] = append(gr.grants[grant.Namespace], grant)
 		}
 	}
 	for _, o := range objectsOf[*gwv1.BackendTLSPolicy](objects) {
-		m.addPolicy(o)
+		gr.addPolicy(o)
 	}
 	for _, o := range objectsOf[*policyv1.RoutePolicy](objects) {
-		m.addRoutePolicy(o)
+		gr.addRoutePolicy(o)
 	}
 
 	for _, class := range objectsOf[*gwv1.GatewayClass](objects) {
-		m.Classes[class.Name] = class
+		gr.Classes[class.Name] = class
 	}
 	for _, o := range objectsOf[*gwv1.Gateway](objects) {
-		m.addGateway(o, m.Classes[string(o.Spec.GatewayClassName)])
+		gr.addGateway(o, gr.Classes[string(o.Spec.GatewayClassName)])
 	}
 	for _, o := range objectsOf[*gwv1.ListenerSet](objects) {
-		m.addListenerSet(o)
+		gr.addListenerSet(o)
 	}
-	for _, g := range m.Gateways {
+	for _, g := range gr.Gateways {
 		g.limitPorts()
 		g.resolveConflicts()
-		m.attachGatewayPolicies(g)
+		gr.attachGatewayPolicies(g)
 	}
 
 	for ref, o := range objects {
-		m.Affected.Insert(ref)
+		gr.Affected.Insert(ref)
 		if IsRouteKind(ref.Kind) {
-			m.addRoute(newRoute(o))
+			gr.addRoute(newRoute(o))
 		} else {
-			m.Configuration[ref] = o
+			gr.Configuration[ref] = o
 		}
 	}
 }

@@ -88,12 +88,12 @@ func checkExternalAuth(rule *v1alpha1.RouteRule) error {
 
 // convertPolicyAuth converts the externalAuth of a RoutePolicy to p.settings. The authenticator's backend is
 // only a placeholder here: each route that uses the policy resolves it, and so follows changes to its Service.
-func (m *Graph) convertPolicyAuth(p *RoutePolicy) error {
+func (gr *Graph) convertPolicyAuth(p *RoutePolicy) error {
 	in := p.Spec.ExternalAuth
 	if in == nil {
 		return nil
 	}
-	if problem := m.checkGrant(KindRoutePolicy, p, p.authenticator()); problem != nil {
+	if problem := gr.checkGrant(KindRoutePolicy, p, p.authenticator()); problem != nil {
 		return errors.New(problem.Message)
 	}
 

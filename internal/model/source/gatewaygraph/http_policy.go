@@ -127,7 +127,7 @@ func rangesWithin(inner, outer []string) (within []string) {
 }
 
 // convertRoutePolicy sets the settings of p, and returns an error if the proxies cannot apply them.
-func (m *Graph) convertRoutePolicy(p *RoutePolicy) error {
+func (gr *Graph) convertRoutePolicy(p *RoutePolicy) error {
 	var allowedErr, deniedErr error
 	p.settings.SourceRanges, allowedErr = canonicalRanges("allowedSourceRanges", p.Spec.AllowedSourceRanges)
 	p.settings.DeniedSourceRanges, deniedErr = canonicalRanges("deniedSourceRanges", p.Spec.DeniedSourceRanges)
@@ -137,7 +137,7 @@ func (m *Graph) convertRoutePolicy(p *RoutePolicy) error {
 	if affinity := p.Spec.Affinity; affinity != nil {
 		p.settings.Affinity = &v1alpha1.Affinity{HashKey: v1alpha1.Template(affinity.HashKey)}
 	}
-	authErr := firstError(m.convertBasicAuth(p), m.convertPolicyAuth(p))
+	authErr := firstError(gr.convertBasicAuth(p), gr.convertPolicyAuth(p))
 
 	sample := withMatch(p.settings, gwv1.HTTPRouteMatch{})
 	sample.Backend = "sample"

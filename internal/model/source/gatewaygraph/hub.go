@@ -21,6 +21,7 @@ const (
 // HubID identifies a LoadBalancer or Route. The name is not enough, because those of two origins can collide.
 type HubID struct{ name, Origin string }
 
+// HubIDOf returns the name and origin of an object in the hub.
 func HubIDOf(o Object) HubID { return HubID{o.GetName(), hubname.OriginOf(o)} }
 
 // FindOwn returns the object that has both the name and the origin of id, or nil.

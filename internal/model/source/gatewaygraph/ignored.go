@@ -107,11 +107,11 @@ func proxyAnnotations(o Object, supported ...string) (keys []string) {
 
 // IgnoredOfParent returns a warning for each setting of a Gateway or ListenerSet that has no effect in Fairlead, such
 // as another implementation's policy. Ignored access restrictions come first.
-func (m *Graph) IgnoredOfParent(p *Parent) IgnoredSettings {
+func (gr *Graph) IgnoredOfParent(p *Parent) IgnoredSettings {
 	var ignored IgnoredSettings
-	ignored.addForeignPolicies(m.ForeignPolicies, p.Kind, p)
+	ignored.addForeignPolicies(gr.ForeignPolicies, p.Kind, p)
 	if p.Kind == KindGateway {
-		ignored.addForeignPolicies(m.ForeignPolicies, KindGatewayClass, &metav1.ObjectMeta{Name: string(p.Gateway.spec.GatewayClassName)})
+		ignored.addForeignPolicies(gr.ForeignPolicies, KindGatewayClass, &metav1.ObjectMeta{Name: string(p.Gateway.spec.GatewayClassName)})
 		ignored.addGateway(p.Gateway)
 	} else {
 		ignored.addAnnotations(proxyAnnotations(p))

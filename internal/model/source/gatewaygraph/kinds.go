@@ -43,6 +43,7 @@ func (k Kind) GroupVersionKind() schema.GroupVersionKind {
 	return schema.GroupVersionKind{Group: gwv1.GroupName, Version: gwv1.GroupVersion.Version, Kind: k.Name}
 }
 
+// NewList returns an empty list of the kind.
 func (k Kind) NewList() ObjectList { return k.list.DeepCopyObject().(ObjectList) }
 
 // Kinds returns the kinds that the source watches once their CRDs are installed. Gateway is the first.

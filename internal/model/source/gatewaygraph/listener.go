@@ -12,6 +12,7 @@ import (
 	gwv1 "sigs.k8s.io/gateway-api/apis/v1"
 )
 
+// Listener is a listener of a Gateway or ListenerSet, with its problems and the routes that it accepts.
 type Listener struct {
 	gwv1.Listener
 	Parent *Parent
@@ -55,6 +56,7 @@ type Socket struct {
 	Port     int32
 }
 
+// Socket returns the transport protocol and port of l.
 func (l *Listener) Socket() Socket {
 	if l.Mode == clusterv1.ModeUDP {
 		return Socket{clusterv1.ProtocolUDP, l.Port}
@@ -62,6 +64,7 @@ func (l *Listener) Socket() Socket {
 	return Socket{clusterv1.ProtocolTCP, l.Port}
 }
 
+// IsLayer4 reports whether l is a TCP or UDP listener, whose backends are part of the LoadBalancer.
 func (l *Listener) IsLayer4() bool { return l.Mode == clusterv1.ModeTCP || l.Mode == clusterv1.ModeUDP }
 
 // HasPort reports whether the LoadBalancer has a port for l. An invalid listener keeps its port and its
@@ -89,7 +92,7 @@ func protocolSupport(protocol gwv1.ProtocolType) (clusterv1.Mode, []gwv1.Kind) {
 
 // addListener validates a listener of a Gateway or ListenerSet, and adds it to p. An invalid listener is added too,
 // so that the status can report it, and so that its clients are refused instead of reaching another listener.
-func (m *Graph) addListener(p *Parent, spec gwv1.Listener) {
+func (gr *Graph) addListener(p *Parent, spec gwv1.Listener) {
 	l := &Listener{Listener: spec, Parent: p, serverNames: map[string][]*Route{}}
 	l.Mode, l.Kinds = protocolSupport(spec.Protocol)
 	l.Declared.ListenerReference = v1alpha1.ListenerReference{Port: spec.Port, Hostname: string(ptr.Deref(spec.Hostname, ""))}
@@ -104,7 +107,7 @@ func (m *Graph) addListener(p *Parent, spec gwv1.Listener) {
 		l.reject(diagnostic.Problemf(gwv1.ListenerReasonUnsupportedProtocol,
 			"protocol %s is not supported; use HTTP, HTTPS, TLS, TCP or UDP", spec.Protocol))
 	case l.Mode == clusterv1.ModeHTTPS:
-		m.configureTLS(l)
+		gr.configureTLS(l)
 	}
 	l.restrictKinds()
 

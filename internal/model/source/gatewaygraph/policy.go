@@ -20,21 +20,21 @@ type TLSPolicy struct {
 
 // addPolicy adds a BackendTLSPolicy, which says how proxies verify a backend's certificate, and indexes it by
 // the Services that it targets. An invalid policy is added too, with the reason in p.rejected.
-func (m *Graph) addPolicy(o *gwv1.BackendTLSPolicy) {
-	p := &TLSPolicy{BackendTLSPolicy: o, PolicyReports: m.newPolicyReports(KindTLSPolicy, o)}
+func (gr *Graph) addPolicy(o *gwv1.BackendTLSPolicy) {
+	p := &TLSPolicy{BackendTLSPolicy: o, PolicyReports: gr.newPolicyReports(KindTLSPolicy, o)}
 	p.settings.ServerName = string(o.Spec.Validation.Hostname)
 	for _, name := range o.Spec.Validation.SubjectAltNames {
 		// The CRD allows only one of the two.
 		p.settings.SubjectAltNames = append(p.settings.SubjectAltNames, string(name.Hostname)+string(name.URI))
 	}
-	m.setPolicyCABundle(p)
+	gr.setPolicyCABundle(p)
 	p.Rejected = diagnostic.First(checkReadable(gwv1.PolicyReasonInvalid, KindTLSPolicy, o), p.Rejected)
 
-	m.TLSPolicies[p.ref] = p
+	gr.TLSPolicies[p.ref] = p
 	for _, ref := range o.Spec.TargetRefs {
 		key := targetKey(o, nil, ref.Name)
-		if targetsService(ref) && !slices.Contains(m.servicePolicies[key], p) {
-			m.servicePolicies[key] = append(m.servicePolicies[key], p)
+		if targetsService(ref) && !slices.Contains(gr.servicePolicies[key], p) {
+			gr.servicePolicies[key] = append(gr.servicePolicies[key], p)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func targetsService(ref gwv1.LocalPolicyTargetReferenceWithSectionName) bool {
 
 // setPolicyCABundle reads the CA certificates with which proxies verify the backends of a BackendTLSPolicy. It
 // rejects the policy only if none is usable; other broken references are reported in p.unresolved.
-func (m *Graph) setPolicyCABundle(p *TLSPolicy) {
+func (gr *Graph) setPolicyCABundle(p *TLSPolicy) {
 	var refs []gwv1.ObjectReference
 	for _, ref := range p.Spec.Validation.CACertificateRefs {
 		refs = append(refs, gwv1.ObjectReference{Group: ref.Group, Kind: ref.Kind, Name: ref.Name})
@@ -56,7 +56,7 @@ func (m *Graph) setPolicyCABundle(p *TLSPolicy) {
 		return
 	}
 
-	p.settings.CABundle, p.Unresolved = m.caBundle(p, refs, string(gwv1.BackendTLSPolicyReasonInvalidKind))
+	p.settings.CABundle, p.Unresolved = gr.caBundle(p, refs, string(gwv1.BackendTLSPolicyReasonInvalidKind))
 	if p.settings.CABundle == "" {
 		p.Rejected = WithReason(gwv1.BackendTLSPolicyReasonNoValidCACertificate, p.Unresolved)
 	}

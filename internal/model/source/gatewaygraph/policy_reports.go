@@ -22,8 +22,8 @@ type gatewayReports struct {
 	problems map[*Route]*diagnostic.Problem
 }
 
-func (m *Graph) newPolicyReports(kind string, o Object) PolicyReports {
-	return PolicyReports{graph: m, ref: ObjectRef{kind, keyOf(o)}, byGateway: map[*Gateway]*gatewayReports{}}
+func (gr *Graph) newPolicyReports(kind string, o Object) PolicyReports {
+	return PolicyReports{graph: gr, ref: ObjectRef{kind, keyOf(o)}, byGateway: map[*Gateway]*gatewayReports{}}
 }
 
 // report records, for the policy's status.ancestors, that route r uses the policy on Gateway g. It keeps the first
@@ -50,6 +50,7 @@ func (p *PolicyReports) report(g *Gateway, r *Route, problem *diagnostic.Problem
 	})
 }
 
+// IsUsedBy reports whether g or one of its routes uses the policy.
 func (p *PolicyReports) IsUsedBy(g *Gateway) bool {
 	return p.byGateway[g] != nil && len(p.byGateway[g].users) > 0
 }

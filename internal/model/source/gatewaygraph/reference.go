@@ -23,23 +23,23 @@ func targetKey(from Object, namespace *gwv1.Namespace, name gwv1.ObjectName) typ
 }
 
 // findParent returns the Gateway or ListenerSet that an object refers to, or nil if it is not Fairlead's.
-func (m *Graph) findParent(from Object, ref gwv1.ParentReference) *Parent {
+func (gr *Graph) findParent(from Object, ref gwv1.ParentReference) *Parent {
 	if ptr.Deref(ref.Group, gwv1.GroupName) != gwv1.GroupName {
 		return nil
 	}
 	kind := string(ptr.Deref(ref.Kind, KindGateway))
-	return m.Parents[ObjectRef{kind, targetKey(from, ref.Namespace, ref.Name)}]
+	return gr.Parents[ObjectRef{kind, targetKey(from, ref.Namespace, ref.Name)}]
 }
 
 // allowsNamespace reports whether an object in the namespace own accepts one from other.
-func (m *Graph) allowsNamespace(from gwv1.FromNamespaces, selector *metav1.LabelSelector, own, other string) bool {
+func (gr *Graph) allowsNamespace(from gwv1.FromNamespaces, selector *metav1.LabelSelector, own, other string) bool {
 	switch from {
 	case gwv1.NamespacesFromAll:
 		return true
 	case gwv1.NamespacesFromSame:
 		return own == other
 	case gwv1.NamespacesFromSelector:
-		return m.selectsNamespace(selector, other)
+		return gr.selectsNamespace(selector, other)
 	}
 	return false
 }
@@ -47,24 +47,24 @@ func (m *Graph) allowsNamespace(from gwv1.FromNamespaces, selector *metav1.Label
 // selectsNamespace reports whether a namespace's labels match the selector with which a Gateway admits routes
 // or ListenerSets. An invalid selector admits none. In "migrate check", a Namespace that was not read can be
 // assumed to match.
-func (m *Graph) selectsNamespace(selector *metav1.LabelSelector, name string) bool {
+func (gr *Graph) selectsNamespace(selector *metav1.LabelSelector, name string) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
 	if err != nil {
 		return false
 	}
 	ref := ObjectRef{KindNamespace, types.NamespacedName{Name: name}}
-	if m.Input.assumes(ref) {
+	if gr.Input.assumes(ref) {
 		return true
 	}
 	namespace := &v1.Namespace{}
-	found := m.Input.Get(ref, namespace)
+	found := gr.Input.Get(ref, namespace)
 	return found && parsed.Matches(labels.Set(namespace.Labels))
 }
 
 // checkGrant returns a problem if from, an object of the given kind, refers to a Service, Secret or ConfigMap
 // in another namespace without a ReferenceGrant there. This keeps one namespace from exposing the backends or
 // using the certificates of another.
-func (m *Graph) checkGrant(kind string, from Object, to ObjectRef) *diagnostic.Problem {
+func (gr *Graph) checkGrant(kind string, from Object, to ObjectRef) *diagnostic.Problem {
 	if to.Key.Namespace == from.GetNamespace() {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (m *Graph) checkGrant(kind string, from Object, to ObjectRef) *diagnostic.P
 	coversTarget := func(t gwv1.ReferenceGrantTo) bool {
 		return t.Group == "" && string(t.Kind) == to.Kind && (t.Name == nil || string(*t.Name) == to.Key.Name)
 	}
-	for _, grant := range m.grants[to.Key.Namespace] {
+	for _, grant := range gr.grants[to.Key.Namespace] {
 		if slices.Contains(grant.Spec.From, referrer) && slices.ContainsFunc(grant.Spec.To, coversTarget) {
 			return nil
 		}

@@ -39,6 +39,7 @@ type Route struct {
 	undo []func()
 }
 
+// Ref returns the key of r in Graph.Routes.
 func (r *Route) Ref() ObjectRef { return ObjectRef{r.Kind, keyOf(r)} }
 
 // onRemoval registers a function that reverts a change to the graph. The translation of a route must call
@@ -52,6 +53,7 @@ func (r *Route) onRemoval(undo func()) {
 
 func compareRoutes(a, b *Route) int { return cmp.Compare(a.precedence, b.precedence) }
 
+// IsRouteKind reports whether kind is one of the five kinds of routes.
 func IsRouteKind(kind string) bool {
 	return slices.Contains([]string{KindHTTPRoute, KindGRPCRoute, KindTLSRoute, KindTCPRoute, KindUDPRoute}, kind)
 }
@@ -101,25 +103,25 @@ func newRoute(o Object) *Route {
 // addRoute adds a route to the graph, attaches it to the listeners that accept it, and translates it once for each
 // Gateway. It also adds a route that has no Fairlead parent, because Fairlead may have to remove old entries from its
 // status.
-func (m *Graph) addRoute(r *Route) {
+func (gr *Graph) addRoute(r *Route) {
 	r.precedence = routespec.Precedence(r) + " " + r.Kind
 	r.unreadable = checkReadable(gwv1.RouteReasonUnsupportedValue, r.Kind, r)
 	if r.unreadable != nil {
 		r.backendRefs = nil
 	}
 
-	m.Routes[r.Ref()] = r
+	gr.Routes[r.Ref()] = r
 	for _, ref := range r.parentRefs {
-		p := m.findParent(r, ref)
+		p := gr.findParent(r, ref)
 		if p == nil {
 			continue
 		}
 		b := r.BindingTo(p.Gateway)
 		if b == nil {
-			b = &Binding{graph: m, Route: r, Gateway: p.Gateway, Backends: map[string]Backend{}}
+			b = &Binding{graph: gr, Route: r, Gateway: p.Gateway, Backends: map[string]Backend{}}
 			r.Bindings = append(r.Bindings, b)
 		}
-		listeners, rejected := m.selectListeners(r, p, ref)
+		listeners, rejected := gr.selectListeners(r, p, ref)
 		r.Attachments = append(r.Attachments, Attachment{Ref: ref, Binding: b, Listeners: listeners, Rejected: rejected})
 	}
 
@@ -140,7 +142,7 @@ func (r *Route) BindingTo(g *Gateway) *Binding {
 }
 
 // selectListeners returns the listeners of p to which r attaches, or why there are none.
-func (m *Graph) selectListeners(r *Route, p *Parent, ref gwv1.ParentReference) ([]*Listener, *diagnostic.Problem) {
+func (gr *Graph) selectListeners(r *Route, p *Parent, ref gwv1.ParentReference) ([]*Listener, *diagnostic.Problem) {
 	named := listenersWhere(p.Listeners, func(l *Listener) bool {
 		return ptr.Deref(ref.SectionName, l.Name) == l.Name && ptr.Deref(ref.Port, l.Port) == l.Port
 	})
@@ -148,7 +150,7 @@ func (m *Graph) selectListeners(r *Route, p *Parent, ref gwv1.ParentReference) (
 		return nil, diagnostic.Problemf(gwv1.RouteReasonNoMatchingParent, "%s %s has no such listener; correct sectionName or port", p.Kind, keyOf(p))
 	}
 
-	allowed := listenersWhere(named, func(l *Listener) bool { return m.allowsRoute(l, r) })
+	allowed := listenersWhere(named, func(l *Listener) bool { return gr.allowsRoute(l, r) })
 	if len(allowed) == 0 {
 		return nil, diagnostic.Problemf(gwv1.RouteReasonNotAllowedByListeners,
 			"the listeners of %s %s do not allow a %s from this namespace; ask its owner to change allowedRoutes", p.Kind, keyOf(p), r.Kind)
@@ -175,7 +177,7 @@ func listenersWhere(listeners []*Listener, keep func(*Listener) bool) (kept []*L
 }
 
 // allowsRoute reports whether l accepts routes with the kind and namespace of r.
-func (m *Graph) allowsRoute(l *Listener, r *Route) bool {
+func (gr *Graph) allowsRoute(l *Listener, r *Route) bool {
 	if !slices.Contains(l.Kinds, gwv1.Kind(r.Kind)) {
 		return false
 	}
@@ -184,5 +186,5 @@ func (m *Graph) allowsRoute(l *Listener, r *Route) bool {
 		allowed = *l.AllowedRoutes.Namespaces
 	}
 	from := ptr.Deref(allowed.From, gwv1.NamespacesFromSame)
-	return m.allowsNamespace(from, allowed.Selector, l.Parent.GetNamespace(), r.GetNamespace())
+	return gr.allowsNamespace(from, allowed.Selector, l.Parent.GetNamespace(), r.GetNamespace())
 }

@@ -53,6 +53,7 @@ func (p *RoutePolicy) exempts(r *Route) bool {
 	return slices.Contains(p.Spec.NoAuthRoutes, policyv1.RouteReference{Kind: r.Kind, Namespace: r.GetNamespace(), Name: r.GetName()})
 }
 
+// TargetOf returns the object that an entry of spec.targetRefs names.
 func (p *RoutePolicy) TargetOf(ref policyv1.TargetReference) ObjectRef {
 	return ObjectRef{ref.Kind, types.NamespacedName{Namespace: p.Namespace, Name: ref.Name}}
 }
@@ -60,22 +61,22 @@ func (p *RoutePolicy) TargetOf(ref policyv1.TargetReference) ObjectRef {
 // addRoutePolicy adds a RoutePolicy, Fairlead's object for restrictions, limits and other settings of Gateways
 // and routes, and indexes it by its targets. An invalid policy is indexed too, so that its targets are not
 // served as if they had no restrictions.
-func (m *Graph) addRoutePolicy(o *policyv1.RoutePolicy) {
-	p := &RoutePolicy{RoutePolicy: o, ServedTargets: sets.New[ObjectRef](), PolicyReports: m.newPolicyReports(KindRoutePolicy, o)}
-	p.invalid = m.convertRoutePolicy(p)
+func (gr *Graph) addRoutePolicy(o *policyv1.RoutePolicy) {
+	p := &RoutePolicy{RoutePolicy: o, ServedTargets: sets.New[ObjectRef](), PolicyReports: gr.newPolicyReports(KindRoutePolicy, o)}
+	p.invalid = gr.convertRoutePolicy(p)
 
-	m.RoutePolicies[p.ref] = p
+	gr.RoutePolicies[p.ref] = p
 	for _, ref := range o.Spec.TargetRefs {
 		target := p.TargetOf(ref)
-		if !slices.Contains(m.targetPolicies[target], p) {
-			m.targetPolicies[target] = append(m.targetPolicies[target], p)
+		if !slices.Contains(gr.targetPolicies[target], p) {
+			gr.targetPolicies[target] = append(gr.targetPolicies[target], p)
 		}
 	}
 }
 
 // convertBasicAuth converts the basicAuth of a RoutePolicy. Proxies cannot read the tenant's Secrets, so it
 // plans a copy of the password file as a RouteCertificate in the hub, and makes p.settings refer to that copy.
-func (m *Graph) convertBasicAuth(p *RoutePolicy) error {
+func (gr *Graph) convertBasicAuth(p *RoutePolicy) error {
 	auth := p.Spec.BasicAuth
 	if auth == nil {
 		return nil
@@ -84,7 +85,7 @@ func (m *Graph) convertBasicAuth(p *RoutePolicy) error {
 	key := types.NamespacedName{Namespace: p.Namespace, Name: auth.SecretName}
 	name := hubname.Unique("passwords", OriginSecret, key.String())
 	var version string
-	err := m.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
+	err := gr.copySecret(key, func(secret *v1.Secret) (*v1alpha1.RouteCertificate, error) {
 		if secret == nil {
 			return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
 		}
@@ -112,14 +113,14 @@ type attachedPolicies struct {
 // attachPolicies finds the RoutePolicies that target route r on Gateway g, or g itself if r is nil. sections
 // holds the names of the target's rules or listeners, which a policy can select with sectionName. It also
 // records the results for the policies' status, and that the hub needs their password files.
-func (m *Graph) attachPolicies(g *Gateway, r *Route, sections []string) attachedPolicies {
+func (gr *Graph) attachPolicies(g *Gateway, r *Route, sections []string) attachedPolicies {
 	target := ObjectRef{KindGateway, keyOf(g)}
 	if r != nil {
 		target = r.Ref()
 	}
 
 	attached := attachedPolicies{bySection: map[string]*RoutePolicy{}, overruled: map[string]error{}}
-	for _, p := range m.targetPolicies[target] {
+	for _, p := range gr.targetPolicies[target] {
 		p.ServedTargets.Insert(target)
 		r.onRemoval(func() { p.ServedTargets.Delete(target) })
 		for _, ref := range p.Spec.TargetRefs {
@@ -131,7 +132,7 @@ func (m *Graph) attachPolicies(g *Gateway, r *Route, sections []string) attached
 
 	for _, p := range attached.bySection {
 		if p.invalid == nil && p.settings.BasicAuth != nil {
-			m.useCertificate(r, p.settings.BasicAuth.Credentials)
+			gr.useCertificate(r, p.settings.BasicAuth.Credentials)
 		}
 	}
 	return attached
@@ -191,12 +192,12 @@ func (a attachedPolicies) forSection(name string) (policies []*RoutePolicy, err 
 }
 
 // attachGatewayPolicies gives the listeners of g and its ListenerSets their policies.
-func (m *Graph) attachGatewayPolicies(g *Gateway) {
+func (gr *Graph) attachGatewayPolicies(g *Gateway) {
 	var names []string
 	for _, l := range g.spec.Listeners {
 		names = append(names, string(l.Name))
 	}
-	attached := m.attachPolicies(g, nil, names)
+	attached := gr.attachPolicies(g, nil, names)
 
 	for _, p := range g.AllParents() {
 		for _, l := range p.Listeners {

@@ -18,40 +18,40 @@ type SecretUse struct {
 
 // copySecret adds a copy of a Secret to the graph. The hub gets it only after a call of useCertificate.
 // The error completes a sentence about the Secret.
-func (m *Graph) copySecret(key types.NamespacedName, convert secretConverter) error {
-	if m.Input.assumes(ObjectRef{KindSecret, key}) {
+func (gr *Graph) copySecret(key types.NamespacedName, convert secretConverter) error {
+	if gr.Input.assumes(ObjectRef{KindSecret, key}) {
 		return nil
 	}
-	if err := m.Input.SecretNamespaces.Check(key.Namespace); err != nil {
+	if err := gr.Input.SecretNamespaces.Check(key.Namespace); err != nil {
 		return err
 	}
 
-	copied, err := convert(m.readSecret(key))
+	copied, err := convert(gr.readSecret(key))
 	if err != nil {
-		m.Secrets[key] = append(m.Secrets[key], SecretUse{convert: convert})
+		gr.Secrets[key] = append(gr.Secrets[key], SecretUse{convert: convert})
 		return err
 	}
-	m.Secrets[key] = append(m.Secrets[key], SecretUse{convert: convert, Name: copied.Name})
-	m.Certificates[copied.Name] = copied
+	gr.Secrets[key] = append(gr.Secrets[key], SecretUse{convert: convert, Name: copied.Name})
+	gr.Certificates[copied.Name] = copied
 	return nil
 }
 
 // readSecret returns nil if the Secret does not exist.
-func (m *Graph) readSecret(key types.NamespacedName) *v1.Secret {
+func (gr *Graph) readSecret(key types.NamespacedName) *v1.Secret {
 	secret := &v1.Secret{}
-	if !m.Input.Get(ObjectRef{KindSecret, key}, secret) {
+	if !gr.Input.Get(ObjectRef{KindSecret, key}, secret) {
 		return nil
 	}
 	return secret
 }
 
 // useCertificate records that the hub needs the copy of a Secret. r is nil if the user is a Gateway.
-func (m *Graph) useCertificate(r *Route, name string) {
-	m.CertificateUsers[name]++
+func (gr *Graph) useCertificate(r *Route, name string) {
+	gr.CertificateUsers[name]++
 	r.onRemoval(func() {
-		m.CertificateUsers[name]--
-		if m.CertificateUsers[name] == 0 {
-			delete(m.CertificateUsers, name)
+		gr.CertificateUsers[name]--
+		if gr.CertificateUsers[name] == 0 {
+			delete(gr.CertificateUsers, name)
 		}
 	})
 }

@@ -24,33 +24,33 @@ func (l *Listener) serverNamesOf(r *Route) []string {
 
 // claimServerNames records that the TLSRoute r wants its hostnames on l. The oldest route gets each name, so if r
 // becomes the oldest, the status of the others is recomputed. It does nothing for other kinds of routes.
-func (m *Graph) claimServerNames(l *Listener, r *Route) {
+func (gr *Graph) claimServerNames(l *Listener, r *Route) {
 	for _, name := range l.serverNamesOf(r) {
 		i, _ := slices.BinarySearchFunc(l.serverNames[name], r, compareRoutes)
 		l.serverNames[name] = slices.Insert(l.serverNames[name], i, r)
 		if i == 0 {
-			m.affectRoutes(l.serverNames[name])
+			gr.affectRoutes(l.serverNames[name])
 		}
-		r.onRemoval(func() { m.releaseServerName(l, r, name) })
+		r.onRemoval(func() { gr.releaseServerName(l, r, name) })
 	}
 }
 
 // releaseServerName undoes claimServerNames for one name when r is deleted or translated again. If r was the oldest
 // route with that name, the status of the others is recomputed, because one of them now gets the connections.
-func (m *Graph) releaseServerName(l *Listener, r *Route, name string) {
+func (gr *Graph) releaseServerName(l *Listener, r *Route, name string) {
 	i := slices.Index(l.serverNames[name], r)
 	l.serverNames[name] = slices.Delete(l.serverNames[name], i, i+1)
 	if i == 0 {
-		m.affectRoutes(l.serverNames[name])
+		gr.affectRoutes(l.serverNames[name])
 	}
 	if len(l.serverNames[name]) == 0 {
 		delete(l.serverNames, name)
 	}
 }
 
-func (m *Graph) affectRoutes(routes []*Route) {
+func (gr *Graph) affectRoutes(routes []*Route) {
 	for _, r := range routes {
-		m.Affected.Insert(r.Ref())
+		gr.Affected.Insert(r.Ref())
 	}
 }
 

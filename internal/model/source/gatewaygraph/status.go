@@ -64,6 +64,7 @@ func (g *Gateway) ReferenceProblem() *diagnostic.Problem {
 	return nil
 }
 
+// AllowsUnverifiedClients reports whether a listener asks for client certificates, but accepts invalid ones.
 func (g *Gateway) AllowsUnverifiedClients() bool {
 	for _, p := range g.AllParents() {
 		if slices.ContainsFunc(p.Listeners, func(l *Listener) bool { return l.Declared.AllowUnverifiedClients }) {
@@ -73,6 +74,7 @@ func (g *Gateway) AllowsUnverifiedClients() bool {
 	return false
 }
 
+// AcceptedListenerSets returns status.attachedListenerSets.
 func (g *Gateway) AcceptedListenerSets() (count int32) {
 	for _, set := range g.ListenerSets {
 		if set.Rejected == nil {
@@ -109,6 +111,7 @@ func (l *Listener) CheckSuperseded(r *Route) *diagnostic.Problem {
 // reasonSuperseded is for an accepted route whose connections go to an older one.
 const reasonSuperseded = "Superseded"
 
+// AncestorRef returns the reference to g in the status of a policy.
 func (g *Gateway) AncestorRef() gwv1.ParentReference {
 	return gwv1.ParentReference{
 		Group:     new(gwv1.Group(gwv1.GroupName)),

@@ -14,12 +14,12 @@ import (
 // graph. If it may not, the caller must build a new one.
 
 // UpdateObject replaces an object of one of Kinds with next, which is nil if it was deleted.
-func (m *Graph) UpdateObject(ref ObjectRef, next Object) bool {
+func (gr *Graph) UpdateObject(ref ObjectRef, next Object) bool {
 	if IsRouteKind(ref.Kind) {
-		m.replaceRoute(ref, next)
+		gr.replaceRoute(ref, next)
 		return true
 	}
-	return updateConfiguration(m.Configuration[ref], next)
+	return updateConfiguration(gr.Configuration[ref], next)
 }
 
 // updateConfiguration handles a change to an object other than a route, such as a Gateway or policy. If its spec,
@@ -40,6 +40,7 @@ func updateConfiguration(known, next Object) bool {
 	return true
 }
 
+// SameMetadata reports whether two versions of an object have the same UID, deletion time and annotations.
 func SameMetadata(a, b Object) bool {
 	return a.GetUID() == b.GetUID() &&
 		a.GetDeletionTimestamp().Equal(b.GetDeletionTimestamp()) &&
@@ -47,19 +48,19 @@ func SameMetadata(a, b Object) bool {
 }
 
 // UpdateGateway gives g the current version of its LoadBalancer.
-func (m *Graph) UpdateGateway(g *Gateway) bool {
-	g.Current = FindOwn(m.hub.LoadBalancers, g.HubID())
+func (gr *Graph) UpdateGateway(g *Gateway) bool {
+	g.Current = FindOwn(gr.hub.LoadBalancers, g.HubID())
 
 	// Not every change of a LoadBalancerClass causes an event.
-	return g.ClassRequest == nil || reflect.DeepEqual(g.Class, m.chooseClass(g, *g.ClassRequest))
+	return g.ClassRequest == nil || reflect.DeepEqual(g.Class, gr.chooseClass(g, *g.ClassRequest))
 }
 
 // UpdateSecret updates the graph's copies of a changed Secret, typically after a certificate renewal. It returns
 // false if the graph must be rebuilt because listeners or Routes may change too, for example if the Secret is or was
 // invalid, or holds passwords.
-func (m *Graph) UpdateSecret(key types.NamespacedName) bool {
-	secret := m.readSecret(key)
-	for _, use := range m.Secrets[key] {
+func (gr *Graph) UpdateSecret(key types.NamespacedName) bool {
+	secret := gr.readSecret(key)
+	for _, use := range gr.Secrets[key] {
 		copied, err := use.convert(secret)
 		if err != nil || use.Name == "" {
 			return false
@@ -67,24 +68,24 @@ func (m *Graph) UpdateSecret(key types.NamespacedName) bool {
 		if copied.Spec.Passwords != "" { // The Routes have the Secret's version.
 			return false
 		}
-		if m.KeptCopies && !secretcopy.Same(copied, m.Certificates[use.Name]) {
+		if gr.KeptCopies && !secretcopy.Same(copied, gr.Certificates[use.Name]) {
 			return false
 		}
-		m.Certificates[copied.Name] = copied
+		gr.Certificates[copied.Name] = copied
 	}
 	return true
 }
 
 // UpdateService updates the graph after a backend Service has changed. It translates the routes that use the
 // Service again only if a field that they depend on differs. resolvePorts handles its endpoints.
-func (m *Graph) UpdateService(key types.NamespacedName) {
-	used := m.Services[key]
+func (gr *Graph) UpdateService(key types.NamespacedName) {
+	used := gr.Services[key]
 	if used == nil {
 		return
 	}
 	previous := used.object
-	used.object = m.readService(key)
-	if m.sameForRoutes(previous, used.object) {
+	used.object = gr.readService(key)
+	if gr.sameForRoutes(previous, used.object) {
 		for _, port := range used.Ports {
 			port.Service = used.object
 		}
@@ -93,18 +94,18 @@ func (m *Graph) UpdateService(key types.NamespacedName) {
 
 	clear(used.Ports)
 	for _, r := range used.Routes.UnsortedList() {
-		m.replaceRoute(r.Ref(), r.Object)
+		gr.replaceRoute(r.Ref(), r.Object)
 	}
 }
 
 // sameForRoutes reports whether two versions of a Service give the same translation of its routes, so that
 // UpdateService need not repeat it. Both may be nil.
-func (m *Graph) sameForRoutes(a, b *v1.Service) bool {
+func (gr *Graph) sameForRoutes(a, b *v1.Service) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	targetTypeA, _ := targettype.Of(a, m.defaults.TargetType(), nil)
-	targetTypeB, _ := targettype.Of(b, m.defaults.TargetType(), nil)
+	targetTypeA, _ := targettype.Of(a, gr.defaults.TargetType(), nil)
+	targetTypeB, _ := targettype.Of(b, gr.defaults.TargetType(), nil)
 	return a.UID == b.UID &&
 		targetTypeA == targetTypeB &&
 		a.Annotations[kongPlugins] == b.Annotations[kongPlugins] &&
@@ -114,15 +115,15 @@ func (m *Graph) sameForRoutes(a, b *v1.Service) bool {
 }
 
 // replaceRoute removes all traces of a route, and adds next unless it is nil.
-func (m *Graph) replaceRoute(ref ObjectRef, next Object) {
-	m.Affected.Insert(ref)
-	if previous := m.Routes[ref]; previous != nil {
+func (gr *Graph) replaceRoute(ref ObjectRef, next Object) {
+	gr.Affected.Insert(ref)
+	if previous := gr.Routes[ref]; previous != nil {
 		for _, undo := range previous.undo {
 			undo()
 		}
-		delete(m.Routes, ref)
+		delete(gr.Routes, ref)
 	}
 	if next != nil {
-		m.addRoute(newRoute(next))
+		gr.addRoute(newRoute(next))
 	}
 }
