@@ -2,6 +2,7 @@ package budget
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -52,6 +53,31 @@ func TestEditedRouteThatAsksForExpressionsPaysForThem(t *testing.T) {
 	for _, c := range all {
 		if isRejected := a.Result(c.Route.Name).Rejection != ""; isRejected != (c.Standing == Edited) {
 			t.Errorf("%s is rejected: %t", c.Route.Name, isRejected)
+		}
+	}
+}
+
+func TestVariantsAgreesWithAdmission(t *testing.T) {
+	all := manyHostsWithExpressions(30, 1, Edited)
+	enough := decide(DefaultBytes, all...).tracker.totalBytes()
+
+	// With the lower limit, the Route that asks for expressions is rejected.
+	for _, limit := range []int64{enough, enough - 1} {
+		a := decide(limit, all...)
+		var admitted, rejected []*lb.Route
+		for _, c := range all {
+			if a.Result(c.Route.Name).Rejection == "" {
+				admitted = append(admitted, c.Route)
+			} else {
+				rejected = append(rejected, c.Route)
+			}
+		}
+
+		variants := Variants(admitted, rejected)
+		for _, r := range admitted {
+			if got, want := variants[r], a.Result(r.Name).Route; !reflect.DeepEqual(got, want) {
+				t.Errorf("%s with %d rejected Routes: got %+v, want %+v", r.Name, len(rejected), got, want)
+			}
 		}
 	}
 }
