@@ -136,7 +136,7 @@ func (b *bench) run(parts []string) (err error) {
 		func() {
 			dir := value(os.MkdirTemp("", "bench-failover"))
 			defer os.RemoveAll(dir)
-			b.Lab = value(lan.StartWith(b.ctx, dir, part.lab))
+			b.Lab = value(lan.Start(b.ctx, dir, part.lab))
 			defer b.Close()
 			part.run()
 		}()

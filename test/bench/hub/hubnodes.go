@@ -104,7 +104,7 @@ func (h *sizedHub) start(ctx context.Context, dir string) (err error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	h.Lab, err = lan.StartWith(ctx, dir, lan.Options{
+	h.Lab, err = lan.Start(ctx, dir, lan.Options{
 		// The Nodes must stay ready without kubelets.
 		Hub:          testkit.Options{Audit: true, ControllerFlags: []string{"--node-monitor-grace-period=1h"}},
 		Prepare:      func(lab *lan.Lab) error { return prepareHubNodes(ctx, lab, h.nodes) },

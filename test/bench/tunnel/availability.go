@@ -18,7 +18,7 @@ func (b *bench) availability() {
 	if b.kernel {
 		options.ProxyFlags = nil
 	}
-	lab := value(lan.StartWith(b.ctx, b.dir, options))
+	lab := value(lan.Start(b.ctx, b.dir, options))
 	defer lab.Close()
 
 	site := value(lab.AddSite(b.ctx, "east"))

@@ -17,6 +17,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/yaml"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -136,20 +137,25 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	return c.ControlPlane.Stop(ctx)
 }
 
-func startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
-	plane, err := testkit.Start(ctx, o)
+// NewClient returns an uncached client. It has its own scheme, to which the caller can add kinds.
+func NewClient(config *rest.Config) (client.WithWatch, error) {
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{ControlPlane: plane}
-	scheme, err := kubeclient.Scheme()
-	if err == nil {
-		c.API, err = client.NewWithWatch(plane.RESTConfig(), client.Options{Scheme: scheme})
+	return client.NewWithWatch(config, client.Options{Scheme: scheme})
+}
+
+// An Installer adds objects to a cluster, as crd.Install and rbac.InstallHub do.
+type Installer func(context.Context, *rest.Config) error
+
+func (c *Cluster) install(ctx context.Context, installers ...Installer) error {
+	for _, install := range installers {
+		if err := install(ctx, c.RESTConfig()); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("creating a client for cluster %s: %w", o.Name, err), plane.Stop(ctx))
-	}
-	return c, nil
+	return nil
 }
 
 // Example reads an example manifest and replaces its placeholder IP addresses and its Service ports

@@ -34,15 +34,6 @@ type Component struct {
 // watcher identifies a goroutine that restarts the process. Closing released stops the goroutine.
 type watcher struct{ released chan struct{} }
 
-// startComponent starts and supervises a command.
-func startComponent(c testkit.Command, onCrash func(*Component, error)) (*Component, error) {
-	process, err := testkit.StartProcess(c)
-	if err != nil {
-		return nil, err
-	}
-	return superviseProcess(process, onCrash), nil
-}
-
 // superviseProcess supervises a process that is already running.
 func superviseProcess(process *testkit.Process, onCrash func(*Component, error)) *Component {
 	p := &Component{Name: process.Name(), Process: process, onCrash: onCrash}

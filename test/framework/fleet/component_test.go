@@ -14,12 +14,13 @@ import (
 func TestComponentRestartsAfterCrash(t *testing.T) {
 	t.Parallel()
 	crashes := make(chan string, 10)
-	p, err := startComponent(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Component, err error) {
-		crashes <- p.Name + ": " + err.Error()
-	})
+	process, err := testkit.StartProcess(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+	p := superviseProcess(process, func(p *Component, err error) {
+		crashes <- p.Name + ": " + err.Error()
+	})
 	defer func() {
 		if err := p.kill(); err != nil {
 			t.Error(err)
@@ -60,12 +61,13 @@ func TestComponentRestartsAfterCrash(t *testing.T) {
 func TestManualRestartCancelsPendingRestart(t *testing.T) {
 	t.Parallel()
 	crashes := make(chan string, 10)
-	p, err := startComponent(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Component, err error) {
-		crashes <- err.Error()
-	})
+	process, err := testkit.StartProcess(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}})
 	if err != nil {
 		t.Fatal(err)
 	}
+	p := superviseProcess(process, func(p *Component, err error) {
+		crashes <- err.Error()
+	})
 	defer func() {
 		if err := p.kill(); err != nil {
 			t.Error(err)

@@ -50,11 +50,11 @@ func (f *Fleet) StartSecondAPIServer(t *Tenant) (*APIEndpoint, error) {
 		if w := f.Network.topology; w != nil {
 			// The proxies cannot reach the host's loopback addresses, so two nodes stand in for the servers.
 			e.Servers[i] = t.Nodes()[i].Address
-			listener, err := w.listenOnNode(netip.AddrPortFrom(e.Servers[i], server.Port()))
+			listener, err := w.nodesHost().Listen("tcp", netip.AddrPortFrom(e.Servers[i], server.Port()).String())
 			if err != nil {
 				return nil, err
 			}
-			f.endpointRelays = append(f.endpointRelays, NewRelay(listener, server))
+			f.Defer(NewRelay(listener, server).Close)
 		}
 	}
 	return e, nil

@@ -81,30 +81,24 @@ type Options struct {
 
 // Fleet is a running hub with its tenant clusters and Fairlead components.
 type Fleet struct {
+	Harness
 	options Options
-	// Dir contains a NAME.log file for each component and a directory for each cluster.
-	Dir     string
 	Network *Network
-	Hub     *Cluster
 	Tenants []*Tenant
 	Manager *Component
 	Proxies []*Proxy
 	// OtherProxies are the proxies that StartPool has started.
 	OtherProxies []*Component
-	// endpointRelays connect the nodes' network namespace to the servers of an APIEndpoint.
-	endpointRelays []*Relay
 
-	mu      sync.Mutex
-	crashes []string
+	crashesMu sync.Mutex
+	crashes   []string
 }
 
 // Tenant is a tenant cluster with its agent.
 type Tenant struct {
 	*Cluster
-	Agent           *Component
-	Pods            *PodTracker
-	relay           *Relay // connects the nodes' network namespace, if any, to the API server
-	agentKubeconfig string // path of the agent's kubeconfig for the tenant cluster
+	Agent *Component
+	Pods  *PodTracker
 }
 
 // Proxy is one proxy process.
@@ -116,7 +110,7 @@ type Proxy struct {
 	hostAddress netip.Addr
 	bindAddress func(netip.Addr) netip.Addr
 	relay       *Relay       // connects the proxy to the hub
-	host        testkit.Host // the proxy's network namespace, or nil for the host network
+	host        Host         // the proxy's network namespace, or nil for the host network
 	dial        traffic.Dial // dials from the clients' network namespace; nil for the host network
 }
 
@@ -166,7 +160,7 @@ func (f *Fleet) ClientsNamespace(p *Proxy) string {
 // must call Stop even if Start returns an error.
 func Start(ctx context.Context, o Options) (*Fleet, error) {
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
-	f := &Fleet{options: o}
+	f := &Fleet{Harness: Harness{Binary: o.Binary}, options: o}
 	for _, step := range []struct {
 		doing string
 		do    func(context.Context) error
@@ -196,6 +190,8 @@ func (f *Fleet) prepare(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	f.Defer(f.Network.release)
+
 	if f.options.Dir == "" {
 		f.Dir, err = os.MkdirTemp("", "fairlead-demo-")
 		return err
@@ -234,11 +230,11 @@ func (f *Fleet) startClusters(ctx context.Context) error {
 }
 
 func (f *Fleet) startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
-	o.Dir, o.KubeBinary, o.Audit = filepath.Join(f.Dir, o.Name), f.options.KubeBinary, f.options.Audit
+	o.KubeBinary, o.Audit = f.options.KubeBinary, f.options.Audit
 	if w := f.Network.topology; w != nil {
 		o.DualStack, o.NodesHost = true, w.nodesHost()
 	}
-	return startCluster(ctx, o)
+	return f.StartCluster(ctx, o)
 }
 
 func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tenant, error) {
@@ -251,7 +247,7 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 	}
 	t := &Tenant{Cluster: c}
 	if w := f.Network.topology; w != nil {
-		if t.relay, err = w.relayToNodes(c.APIServerAddress()); err != nil {
+		if _, err := f.StartRelay(w.nodesHost(), c.APIServerAddress()); err != nil {
 			return t, err
 		}
 	}
@@ -264,7 +260,11 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 	}
 	t.supervise(f.recordCrash)
 	t.Pods, err = trackPods(ctx, c)
-	return t, err
+	if err != nil {
+		return t, err
+	}
+	f.Defer(func() { t.Pods.stop() }) // ReplaceTenant changes the function.
+	return t, nil
 }
 
 func (f *Fleet) applyHub(ctx context.Context) error {
@@ -318,9 +318,9 @@ func (f *Fleet) waitReady(ctx context.Context) error {
 // recordCrash records and logs the unexpected exit of a process.
 func (f *Fleet) recordCrash(p *Component, err error) {
 	description := fmt.Sprintf("%s exited unexpectedly: %s", p.Name, lastLine(p.Process.LogTail(), err))
-	f.mu.Lock()
+	f.crashesMu.Lock()
 	f.crashes = append(f.crashes, description)
-	f.mu.Unlock()
+	f.crashesMu.Unlock()
 	f.options.Logf("  %s; restarting it in %s", description, restartDelay)
 	if f.options.OnCrash != nil {
 		f.options.OnCrash(description)
@@ -338,53 +338,11 @@ func lastLine(log string, err error) string {
 
 // TakeCrashes returns a description of each unexpected process exit since the previous call.
 func (f *Fleet) TakeCrashes() []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.crashesMu.Lock()
+	defer f.crashesMu.Unlock()
 	d := f.crashes
 	f.crashes = nil
 	return d
-}
-
-// Stop kills all processes and releases the network. It does not delete Dir; call Remove for that.
-func (f *Fleet) Stop() error {
-	var errs []error
-	programs, relays := []*Component{f.Manager}, slices.Clone(f.endpointRelays)
-	for _, p := range f.Proxies {
-		programs, relays = append(programs, p.Component), append(relays, p.relay)
-	}
-	for _, t := range f.Tenants {
-		if t != nil {
-			programs = append(programs, t.Agent)
-		}
-	}
-	for _, p := range slices.Concat(programs, f.OtherProxies) {
-		if p != nil {
-			errs = append(errs, p.kill())
-		}
-	}
-	clusters := []*Cluster{f.Hub}
-	for _, t := range f.Tenants {
-		if t != nil {
-			if t.Pods != nil {
-				t.Pods.stop()
-			}
-			clusters, relays = append(clusters, t.Cluster), append(relays, t.relay)
-		}
-	}
-	for _, c := range clusters {
-		if c != nil {
-			errs = append(errs, c.Stop(context.Background()))
-		}
-	}
-	for _, r := range relays {
-		if r != nil {
-			r.Close()
-		}
-	}
-	if f.Network != nil {
-		f.Network.release()
-	}
-	return errors.Join(errs...)
 }
 
 // Remove deletes Dir if it is a temporary directory created by Start.

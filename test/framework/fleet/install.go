@@ -10,13 +10,6 @@ import (
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 )
 
-// These ServiceAccounts are defined in config/rbac. The manager's is in the hub, and the agent's is
-// in each tenant cluster.
-const (
-	managerAccount = "fairlead-manager"
-	agentAccount   = "fairlead-agent"
-)
-
 // install installs the CRDs in the hub and the RBAC objects in all clusters.
 func (f *Fleet) install(ctx context.Context) error {
 	errs := make([]error, len(f.Tenants))
@@ -37,13 +30,7 @@ func (f *Fleet) installTenant(ctx context.Context, t *Tenant) error {
 }
 
 func (f *Fleet) installHub(ctx context.Context) error {
-	if err := crd.Install(ctx, f.Hub.RESTConfig()); err != nil {
-		return err
-	}
-	if err := rbac.InstallServiceBackend(ctx, f.Hub.RESTConfig()); err != nil {
-		return err
-	}
-	return rbac.InstallHub(ctx, f.Hub.RESTConfig())
+	return f.Hub.install(ctx, crd.Install, rbac.InstallServiceBackend, rbac.InstallHub)
 }
 
 // Reinstall installs Fairlead again after the hub's etcd was erased, and restarts every component
@@ -56,7 +43,7 @@ func (f *Fleet) Reinstall(ctx context.Context) error {
 	if err := f.applyHub(ctx); err != nil {
 		return err
 	}
-	if err := f.writeKubeconfig(ctx, managerIdentity, nil); err != nil {
+	if _, err := f.writeKubeconfig(ctx, f.managerAccount(), nil); err != nil {
 		return err
 	}
 	if _, err := f.publishTraffic(ctx, f.Hub, stream.Manager, managerHost); err != nil {
@@ -65,11 +52,8 @@ func (f *Fleet) Reinstall(ctx context.Context) error {
 	if err := f.Manager.Restart(ctx); err != nil {
 		return err
 	}
-	for i, p := range f.Proxies {
-		if err := f.createProxyAccount(ctx, i+1); err != nil {
-			return err
-		}
-		if err := f.writeKubeconfig(ctx, proxyIdentity(p.Name), p.relay); err != nil {
+	for _, p := range f.Proxies {
+		if _, err := f.registerProxy(ctx, p.Name, p.relay); err != nil {
 			return err
 		}
 		if err := p.Restart(ctx); err != nil {
@@ -77,7 +61,7 @@ func (f *Fleet) Reinstall(ctx context.Context) error {
 		}
 	}
 	for _, t := range f.Tenants {
-		if err := f.writeKubeconfig(ctx, agentIdentity(t), nil); err != nil {
+		if _, err := f.writeKubeconfig(ctx, f.tenantAccount(t.Name()), nil); err != nil {
 			return err
 		}
 		if err := t.Agent.Restart(ctx); err != nil {

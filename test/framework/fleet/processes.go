@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -14,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/internal/telemetry/stream"
 	"fairlead.dev/fairlead/test/framework/loopback"
 	"fairlead.dev/fairlead/test/framework/testkit"
-	"fairlead.dev/fairlead/test/framework/traffic"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -30,7 +28,6 @@ const (
 	managerHost = 200
 	agentHost   = 210 // An agent's address ends in agentHost plus its tenant's number.
 	proxyHost   = 220 // A proxy's address ends in proxyHost plus the proxy's number.
-	relayPort   = 6443
 )
 
 func (f *Fleet) subnetAddress(host int) netip.Addr {
@@ -39,33 +36,36 @@ func (f *Fleet) subnetAddress(host int) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// start runs a fairlead subcommand. host is the last byte of its metrics address in the hub's
+// start runs and supervises a component. host is the last byte of its metrics address in the hub's
 // subnet.
-func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) (*Component, error) {
+func (f *Fleet) start(c testkit.Command, host int) (*Component, error) {
 	address := f.subnetAddress(host)
-	args = append(args, "--metrics-address="+netip.AddrPortFrom(address, loopback.Port(metricsPort)).String())
+	c.Args = append(c.Args, "--metrics-address="+netip.AddrPortFrom(address, loopback.Port(metricsPort)).String())
 	debug := netip.AddrPortFrom(address, loopback.Port(debugPort))
 	if f.options.Profiles {
-		args = append(args, "--debug-address="+debug.String())
+		c.Args = append(c.Args, "--debug-address="+debug.String())
 	}
-	c.Name, c.Path, c.Args, c.Log = name, f.options.Binary, args, filepath.Join(f.Dir, name+".log")
-	p, err := startComponent(c, f.recordCrash)
-	if err == nil {
-		p.Debug = debug
+	process, err := f.StartProcess(c)
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+
+	p := superviseProcess(process, f.recordCrash)
+	p.Debug = debug
+	f.OnStop(p.kill)
+	return p, nil
 }
 
 func (f *Fleet) startManager(ctx context.Context) error {
-	if err := f.writeKubeconfig(ctx, managerIdentity, nil); err != nil {
-		return err
-	}
-	trafficFlags, err := f.publishTraffic(ctx, f.Hub, stream.Manager, managerHost)
+	flags, err := f.publishTraffic(ctx, f.Hub, stream.Manager, managerHost)
 	if err != nil {
 		return err
 	}
-	args := append([]string{"manager", "--kubeconfig=" + f.kubeconfig(managerIdentity)}, trafficFlags...)
-	f.Manager, err = f.start("manager", managerHost, testkit.Command{}, args...)
+	command, err := f.ManagerCommand(ctx, nil, flags...)
+	if err != nil {
+		return err
+	}
+	f.Manager, err = f.start(command, managerHost)
 	return err
 }
 
@@ -99,9 +99,6 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 		}
 	}
 	for i := range cmp.Or(len(f.options.HTTPDataplanes), proxyCount) {
-		if err := f.createProxyAccount(ctx, i+1); err != nil {
-			return err
-		}
 		bindAddress, flags := func(a netip.Addr) netip.Addr { return a }, []string(nil)
 		if i > 0 && f.Network.topology == nil {
 			bindAddress, flags = func(a netip.Addr) netip.Addr { return translate(a, i) }, f.Network.bindAs(i)
@@ -119,73 +116,69 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 // RuntimeDir returns the --runtime-dir of the named proxy. It requires Options.Ingress.
 func (f *Fleet) RuntimeDir(proxy string) string { return filepath.Join(f.Dir, proxy+"-runtime") }
 
-// startAgent waits for the manager to create the agent's ServiceAccount, and then starts the agent.
 func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
-	if err := f.writeKubeconfig(ctx, agentIdentity(t), nil); err != nil {
-		return err
-	}
-	kubeconfig, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)
+	flags, err := f.publishTraffic(ctx, t.Cluster, stream.Agent, agentHost+number)
 	if err != nil {
 		return err
 	}
-	t.agentKubeconfig = kubeconfig
-	args := []string{"agent", "--tenant=" + t.Name(), "--hub-kubeconfig=" + f.kubeconfig(agentIdentity(t)), "--kubeconfig=" + kubeconfig}
 	if f.options.Ingress {
-		args = append(args, "--ingress")
+		flags = append(flags, "--ingress")
 	}
 	if port := t.KubeProxyPort(); port != testkit.DefaultKubeProxyPort {
-		args = append(args, fmt.Sprintf("--kube-proxy-health-port=%d", port))
+		flags = append(flags, fmt.Sprintf("--kube-proxy-health-port=%d", port))
 	}
-	trafficFlags, err := f.publishTraffic(ctx, t.Cluster, stream.Agent, agentHost+number)
+
+	command, err := f.AgentCommand(ctx, Agent{Tenant: t.Name(), Cluster: t.Cluster}, flags...)
 	if err != nil {
 		return err
 	}
-	args = append(args, trafficFlags...)
-	t.Agent, err = f.start("agent-"+t.Name(), agentHost+number, testkit.Command{}, args...)
+	t.Agent, err = f.start(command, agentHost+number)
 	return err
 }
 
 // Command returns a fairlead command that uses the hub administrator kubeconfig.
 func (f *Fleet) Command(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, f.options.Binary, append(args, "--kubeconfig="+f.Hub.Kubeconfig())...)
+	return exec.CommandContext(ctx, f.Binary, append(args, "--kubeconfig="+f.Hub.Kubeconfig())...)
 }
 
 // startProxy starts a proxy that cannot bind ports below 1024. When running as root, it drops
 // CAP_NET_BIND_SERVICE so that the proxy behaves as it does for an unprivileged user.
-func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(netip.Addr) netip.Addr, flags ...string) error {
+func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(netip.Addr) netip.Addr, flags ...string) (err error) {
 	name := proxyName(number)
-	c, dial := testkit.Command{}, traffic.Dial(nil)
+	p := &Proxy{
+		Metrics:     netip.AddrPortFrom(f.subnetAddress(proxyHost+number), loopback.Port(metricsPort)),
+		bindAddress: bindAddress,
+	}
 	if w := f.Network.topology; w != nil {
-		c.Host, dial = w.proxyHost(number), w.dialProxy(number)
-	}
-	relay, err := f.relayToHub(number)
-	if err != nil {
-		return err
-	}
-	if err := f.writeKubeconfig(ctx, proxyIdentity(name), relay); err != nil {
-		relay.Close()
-		return err
-	}
-	if os.Geteuid() == 0 {
-		c.DropCapabilities = []uintptr{unix.CAP_NET_BIND_SERVICE}
+		p.host, p.dial = w.proxyHost(number), w.dialProxy(number)
 	}
 	if f.options.Ingress {
 		flags = append(flags, "--runtime-dir="+f.RuntimeDir(name))
 	}
-	hostAddress := netip.Addr{}
 	if f.options.HostAddresses {
-		hostAddress = f.Network.proxy(number)
-		flags = append(flags, "--address="+hostAddress.String())
+		p.hostAddress = f.Network.proxy(number)
+		flags = append(flags, "--address="+p.hostAddress.String())
 	}
-	p, err := f.start(name, proxyHost+number, c, append(f.proxyArgs(name, ProxyPool), flags...)...)
+
+	p.relay, err = f.StartRelay(p.host, f.Hub.APIServerAddress())
 	if err != nil {
-		relay.Close()
 		return err
 	}
-	f.Proxies = append(f.Proxies, &Proxy{
-		Component: p, Metrics: netip.AddrPortFrom(f.subnetAddress(proxyHost+number), loopback.Port(metricsPort)),
-		hostAddress: hostAddress, bindAddress: bindAddress, relay: relay, host: c.Host, dial: dial,
-	})
+	kubeconfig, err := f.registerProxy(ctx, name, p.relay)
+	if err != nil {
+		return err
+	}
+
+	command := f.routedProxyCommand(name, ProxyPool, kubeconfig, flags...)
+	command.Host = p.host
+	if os.Geteuid() == 0 {
+		command.DropCapabilities = []uintptr{unix.CAP_NET_BIND_SERVICE}
+	}
+	p.Component, err = f.start(command, proxyHost+number)
+	if err != nil {
+		return err
+	}
+	f.Proxies = append(f.Proxies, p)
 	return nil
 }
 
@@ -196,14 +189,12 @@ const MaxPools = 30
 func (f *Fleet) StartPool(ctx context.Context, pool string) error {
 	number := len(f.Proxies) + len(f.OtherProxies) + 1
 	name := proxyName(number)
-	if err := f.createProxyAccount(ctx, number); err != nil {
-		return err
-	}
-	if err := f.writeKubeconfig(ctx, proxyIdentity(name), nil); err != nil {
+	kubeconfig, err := f.registerProxy(ctx, name, nil)
+	if err != nil {
 		return err
 	}
 
-	p, err := f.start(name, proxyHost+number, testkit.Command{}, f.proxyArgs(name, pool)...)
+	p, err := f.start(f.routedProxyCommand(name, pool, kubeconfig), proxyHost+number)
 	if err != nil {
 		return err
 	}
@@ -211,28 +202,19 @@ func (f *Fleet) StartPool(ctx context.Context, pool string) error {
 	return nil
 }
 
-func (f *Fleet) proxyArgs(name, pool string) []string {
-	return []string{
-		"proxy",
-		"--announce=false", // The test network routes the addresses.
-		"--name=" + name,
-		"--pool=" + pool,
-		"--dataplane=" + cmp.Or(f.options.Dataplane, builtin),
-		"--kubeconfig=" + f.kubeconfig(proxyIdentity(name)),
-		"--state-dir=" + filepath.Join(f.Dir, name),
-	}
+func proxyName(number int) string { return fmt.Sprintf("edge-%d", number) }
+
+// routedProxyCommand turns announcement off, because a Fleet's network routes the addresses.
+func (f *Fleet) routedProxyCommand(name, pool, kubeconfig string, flags ...string) testkit.Command {
+	return f.ProxyCommand(name, pool, cmp.Or(f.options.Dataplane, "builtin"), kubeconfig, append(flags, "--announce=false")...)
 }
 
-// relayToHub starts a TCP forwarder between a proxy and the hub, which tests can pause to simulate
-// a partition. In a proxy's network namespace, it listens on the API server's address.
-func (f *Fleet) relayToHub(number int) (*Relay, error) {
-	if w := f.Network.topology; w != nil {
-		return w.relayToProxy(number, f.Hub.APIServerAddress())
+// registerProxy creates a proxy's ServiceAccount, which is normally an administrator's task, and returns the
+// path of its kubeconfig. The hub's admission policy requires the account to have the proxy's name.
+func (f *Fleet) registerProxy(ctx context.Context, name string, via *Relay) (string, error) {
+	object := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}}
+	if err := f.Hub.API.Create(ctx, object); err != nil {
+		return "", fmt.Errorf("creating the ServiceAccount for proxy %s: %w", name, err)
 	}
-	at := netip.AddrPortFrom(f.subnetAddress(proxyHost+number), loopback.Port(relayPort))
-	l, err := net.Listen("tcp4", at.String())
-	if err != nil {
-		return nil, fmt.Errorf("relaying %s to the hub: %w", at, err)
-	}
-	return NewRelay(l, f.Hub.APIServerAddress()), nil
+	return f.writeKubeconfig(ctx, account{f.Hub, object.Namespace, name}, via)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -74,11 +73,7 @@ func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	if _, err := f.publishTraffic(ctx, t.Cluster, stream.Agent, agentHost+slices.Index(f.Tenants, t)+1); err != nil {
 		return err
 	}
-	fresh, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)
-	if err == nil {
-		err = os.Rename(fresh, t.agentKubeconfig)
-	}
-	if err != nil {
+	if _, err := f.writeKubeconfig(ctx, agentAccount(t.Cluster), nil); err != nil {
 		return err
 	}
 	system := &v1.Namespace{}

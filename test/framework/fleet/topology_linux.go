@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"syscall"
 
 	"fairlead.dev/fairlead/test/framework/netns"
-	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"golang.org/x/sys/unix"
 )
@@ -81,10 +79,10 @@ func newNamespacedNetwork(tenants int, proxySysctls map[string]string) (*Network
 
 func (w *topology) close() { w.network.Close() }
 
-func (w *topology) nodesHost() testkit.Host { return w.nodes }
+func (w *topology) nodesHost() Host { return w.nodes }
 
 // proxyHost returns a proxy's network namespace. Proxy numbers start at 1.
-func (w *topology) proxyHost(number int) testkit.Host { return w.edges[number-1] }
+func (w *topology) proxyHost(number int) Host { return w.edges[number-1] }
 
 // dialProxy returns a function that dials from the network namespace of a proxy's clients.
 func (w *topology) dialProxy(number int) traffic.Dial {
@@ -118,22 +116,3 @@ func connectOnWrite(_, _ string, socket syscall.RawConn) (err error) {
 
 // clientsPath returns the path of the network namespace of a proxy's clients.
 func (w *topology) clientsPath(number int) string { return w.clients[number-1].Path() }
-
-func (w *topology) listenOnNode(a netip.AddrPort) (net.Listener, error) {
-	return w.nodes.Listen("tcp", a.String())
-}
-
-func (w *topology) relayToNodes(a netip.AddrPort) (*Relay, error) { return relay(w.nodes, a) }
-
-func (w *topology) relayToProxy(number int, a netip.AddrPort) (*Relay, error) {
-	return relay(w.edges[number-1], a)
-}
-
-// relay makes one of the host's loopback addresses reachable at the same address inside ns.
-func relay(ns *netns.Namespace, a netip.AddrPort) (*Relay, error) {
-	l, err := ns.Listen("tcp", a.String())
-	if err != nil {
-		return nil, fmt.Errorf("relaying %s to network namespace %s: %w", a, ns.Name(), err)
-	}
-	return NewRelay(l, a), nil
-}

@@ -4,10 +4,7 @@ package fleet
 
 import (
 	"errors"
-	"net"
-	"net/netip"
 
-	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -19,16 +16,7 @@ func newNamespacedNetwork(int, map[string]string) (*Network, error) {
 }
 
 func (*topology) close()                     {}
-func (*topology) nodesHost() testkit.Host    { return nil }
-func (*topology) proxyHost(int) testkit.Host { return nil }
+func (*topology) nodesHost() Host            { return nil }
+func (*topology) proxyHost(int) Host         { return nil }
 func (*topology) dialProxy(int) traffic.Dial { return nil }
 func (*topology) clientsPath(int) string     { return "" }
-func (*topology) listenOnNode(netip.AddrPort) (net.Listener, error) {
-	return nil, errors.New("network namespaces need Linux")
-}
-func (*topology) relayToNodes(netip.AddrPort) (*Relay, error) {
-	return nil, errors.New("network namespaces need Linux")
-}
-func (*topology) relayToProxy(int, netip.AddrPort) (*Relay, error) {
-	return nil, errors.New("network namespaces need Linux")
-}

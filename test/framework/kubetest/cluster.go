@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
@@ -31,8 +31,8 @@ type Cluster struct {
 	API client.WithWatch
 }
 
-// An Installer adds objects to a cluster, as crd.Install and rbac.InstallHub do.
-type Installer func(context.Context, *rest.Config) error
+// An Installer adds objects to a cluster.
+type Installer = fleet.Installer
 
 // StartCluster starts a cluster that runs until the test ends, and runs the installers in order.
 func StartCluster(t testing.TB, o testkit.Options, installers ...Installer) *Cluster {
@@ -126,9 +126,7 @@ func Config(t testing.TB, kubeconfig string) *rest.Config {
 // Client returns an uncached client. It has its own scheme, to which the caller can add kinds.
 func Client(t testing.TB, cfg *rest.Config) client.WithWatch {
 	t.Helper()
-	scheme, err := kubeclient.Scheme()
-	Must(t, err)
-	c, err := client.NewWithWatch(cfg, client.Options{Scheme: scheme})
+	c, err := fleet.NewClient(cfg)
 	Must(t, err)
 	return c
 }

@@ -73,7 +73,7 @@ func (s *APIServers) Connect(ctx context.Context, endpoint netip.AddrPort) (*API
 	running, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	c := &APIClients{Stop: func() { cancel(); tasks.Wait() }}
-	s.lab.stops = append(s.lab.stops, c.Stop)
+	s.lab.Defer(c.Stop)
 
 	// The watches get their events from writes that do not pass the endpoint.
 	const clock = "clock"

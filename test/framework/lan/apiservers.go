@@ -25,7 +25,7 @@ const apiServerPort = 6443
 type APIServers struct {
 	lab *Lab
 	// plane has the etcd, and a fourth API server that no fault affects.
-	plane   *testkit.ControlPlane
+	plane   *fleet.Cluster
 	servers []*apiServer
 	// endpoints counts the calls to Expose.
 	endpoints int
@@ -41,11 +41,10 @@ type apiServer struct {
 
 // StartAPIServers starts the API servers with the shutdown delay that the guides recommend.
 func (l *Lab) StartAPIServers(ctx context.Context) (*APIServers, error) {
-	plane, err := testkit.Start(ctx, testkit.Options{Name: "workload", Dir: filepath.Join(l.Dir, "workload")})
+	plane, err := l.StartCluster(ctx, testkit.Options{Name: "workload"})
 	if err != nil {
 		return nil, err
 	}
-	l.stops = append(l.stops, func() { plane.Stop(context.Background()) })
 
 	s := &APIServers{lab: l, plane: plane}
 	for i := 1; i <= 3; i++ {
@@ -67,12 +66,10 @@ func (s *APIServers) start(name string, hostNumber int) error {
 
 	host := s.lab.network.Namespace(name)
 	server := &apiServer{address: backAddress(hostNumber), port: s.lab.plug(host, "back0", hostNumber)}
-	listener, err := host.Listen("tcp", etcd.String())
+	server.etcd, err = s.lab.StartRelay(host, etcd)
 	if err != nil {
 		return err
 	}
-	server.etcd = fleet.NewRelay(listener, etcd)
-	s.lab.stops = append(s.lab.stops, server.etcd.Close)
 
 	overrides := []string{"--bind-address=0.0.0.0", fmt.Sprint("--secure-port=", apiServerPort), "--shutdown-delay-duration=10s"}
 	server.Process, err = s.lab.Run(host, name, command.Path, slices.Concat(command.Args, overrides)...)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -76,7 +77,7 @@ func (l *Lab) startCloud(ctx context.Context) error {
 			c.sync(running)
 		}
 	})
-	l.stops = append(l.stops, func() {
+	l.Defer(func() {
 		stop()
 		done.Wait()
 	})
@@ -92,10 +93,10 @@ func readyNode(name string, addresses ...netip.Addr) *corev1.Node {
 	return node
 }
 
-func (l *Lab) startKubeProxy(ctx context.Context, cluster *testkit.ControlPlane, k testkit.KubeProxy) error {
+func (l *Lab) startKubeProxy(ctx context.Context, cluster *fleet.Cluster, k testkit.KubeProxy) error {
 	process, err := cluster.StartKubeProxy(ctx, k)
 	if err == nil {
-		l.stops = append(l.stops, func() { process.Kill() })
+		l.OnStop(process.Kill)
 	}
 	return err
 }

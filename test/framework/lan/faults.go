@@ -177,7 +177,7 @@ func (l *Lab) mountSmallDisk(dir string) error {
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m,mode=0700"); err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
-	l.stops = append(l.stops, func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
+	l.Defer(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	return nil
 }
 

@@ -1,5 +1,5 @@
-// Package lan runs a hub and three proxies on a switched network of namespaces, for tests and
-// benchmarks of address announcement. It needs root.
+// Package lan is the switched network for a fleet.Harness. It runs a hub and proxies in network namespaces,
+// for tests and benchmarks of address announcement. It needs root, and never restarts a process.
 //
 //	Remote ── wan0 ── Router ── lan0 ── edge-1, edge-2, edge-3 ── back0 ── target
 //	10.3.0.10        10.1.0.1           10.1.0.11 to 10.1.0.13             10.2.0.50
@@ -28,7 +28,6 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/announce/layer2"
-	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -56,10 +55,9 @@ const RemoteAddress = "10.3.0.10"
 
 // Lab is a running network.
 type Lab struct {
-	Hub *testkit.ControlPlane
-	API client.Client
-	// Dir holds the logs and state directories. Binary is the path of fairlead.
-	Dir, Binary            string
+	fleet.Harness
+	// API is an administrator client of the hub.
+	API                    client.Client
 	Switch, Router, Remote *netns.Namespace
 	Proxies                []*Proxy
 	// Target is the host of the targets 10.2.0.50 and 10.2.0.51. NodeHosts are those of AddNodes.
@@ -73,7 +71,6 @@ type Lab struct {
 	// sites counts all Sites, and routedSites those without a tunnel.
 	sites, routedSites int
 	network            *netns.Network
-	stops              []func()
 }
 
 // Proxy is a proxy process and its host.
@@ -91,11 +88,6 @@ type Proxy struct {
 	// hostNumber is the last part of the host's addresses.
 	hostNumber int
 	runtimeDir string
-}
-
-// Start starts a Lab whose proxies use the named data plane.
-func Start(ctx context.Context, dir, dataplane string) (*Lab, error) {
-	return StartWith(ctx, dir, Options{Dataplane: dataplane, Proxies: 3})
 }
 
 // Options configures a Lab.
@@ -121,9 +113,10 @@ type Options struct {
 	Cloud bool
 }
 
-// StartWith starts a Lab with the given options.
-func StartWith(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
-	l := &Lab{Dir: dir, Binary: o.Binary, options: o, network: netns.New()}
+// Start starts a Lab with the given options.
+func Start(ctx context.Context, dir string, o Options) (_ *Lab, err error) {
+	l := &Lab{Harness: fleet.Harness{Dir: dir, Binary: o.Binary}, options: o, network: netns.New()}
+	l.Defer(l.network.Close)
 	defer func() {
 		if err != nil {
 			l.Close()
@@ -206,75 +199,36 @@ func forward(host *netns.Namespace) {
 
 func (l *Lab) startHub(ctx context.Context, o Options) (err error) {
 	o.Hub.Name = "hub"
-	o.Hub.Dir = filepath.Join(l.Dir, "hub")
+	installers := []fleet.Installer{crd.Install, rbac.InstallHub}
 	if o.Cloud {
 		o.Hub.DualStack = true
 		o.Hub.Controllers = []string{"namespace", "serviceaccount", "root-ca-publisher", "clusterrole-aggregation", "garbage-collector"}
+		installers = append(installers, rbac.InstallExternalLoadBalancer)
 	}
-	l.Hub, err = testkit.Start(ctx, o.Hub)
+	l.Hub, err = l.StartCluster(ctx, o.Hub, installers...)
 	if err != nil {
 		return err
 	}
-	l.stops = append(l.stops, func() { l.Hub.Stop(context.Background()) })
-	scheme, err := kubeclient.Scheme()
-	if err != nil {
-		return err
-	}
-	if l.API, err = client.New(l.Hub.RESTConfig(), client.Options{Scheme: scheme}); err != nil {
-		return err
-	}
-	if err := errors.Join(crd.Install(ctx, l.Hub.RESTConfig()), rbac.InstallHub(ctx, l.Hub.RESTConfig())); err != nil {
-		return err
-	}
-	kubeconfig, err := l.Hub.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-manager")
-	if err != nil {
-		return err
-	}
-	l.ManagerLink, kubeconfig, err = l.link(l.Hub, kubeconfig, "manager")
-	if err != nil {
-		return err
-	}
-	if o.Cloud {
-		if err := rbac.InstallExternalLoadBalancer(ctx, l.Hub.RESTConfig()); err != nil {
-			return err
-		}
-	}
+	l.API = l.Hub.API
 	if o.Prepare != nil {
 		if err := o.Prepare(l); err != nil {
 			return err
 		}
 	}
 
-	args := append([]string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}, o.ManagerFlags...)
-	l.Manager, err = l.Run(nil, "manager", l.Binary, args...)
+	l.ManagerLink, err = l.StartRelay(nil, l.Hub.APIServerAddress())
+	if err != nil {
+		return err
+	}
+	command, err := l.ManagerCommand(ctx, l.ManagerLink, append([]string{"--metrics-address="}, o.ManagerFlags...)...)
+	if err != nil {
+		return err
+	}
+	l.Manager, err = l.StartProcess(command)
 	if err != nil {
 		return err
 	}
 	return l.Apply(ctx, objects)
-}
-
-// link returns a relay to a cluster's API server for a process outside the network, and a copy of kubeconfig that uses it.
-func (l *Lab) link(to *testkit.ControlPlane, kubeconfig, name string) (_ *fleet.Relay, path string, _ error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, "", err
-	}
-	relay := fleet.NewRelay(listener, to.APIServerAddress())
-	l.stops = append(l.stops, relay.Close)
-
-	path = filepath.Join(l.Dir, name+"-to-"+to.Name()+".kubeconfig")
-	return relay, path, relay.Kubeconfig(kubeconfig, path)
-}
-
-// linkHost makes a cluster's API server reachable from a host, through its loopback interface.
-func (l *Lab) linkHost(host *netns.Namespace, to *testkit.ControlPlane) (*fleet.Relay, error) {
-	listener, err := host.Listen("tcp", to.APIServerAddress().String())
-	if err != nil {
-		return nil, err
-	}
-	relay := fleet.NewRelay(listener, to.APIServerAddress())
-	l.stops = append(l.stops, relay.Close)
-	return relay, nil
 }
 
 // StartProxy starts the proxy edge-i on a new host, whose addresses end in 10+i.
@@ -292,7 +246,7 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 		return err
 	}
 	p.MAC = ifi.HardwareAddr.String()
-	p.Hub, err = l.linkHost(p.Host, l.Hub)
+	p.Hub, err = l.StartRelay(p.Host, l.Hub.APIServerAddress())
 	if err != nil {
 		return err
 	}
@@ -306,23 +260,20 @@ func (l *Lab) StartProxy(ctx context.Context, i int, dataplane string) error {
 		return err
 	}
 
-	args := []string{
-		"proxy", "--name=" + name, "--pool=edge", "--dataplane=" + dataplane,
-		"--kubeconfig=" + kubeconfig, "--state-dir=" + filepath.Join(l.Dir, name), "--metrics-address=" + metricsAddress,
-		"--runtime-dir=" + p.runtimeDir,
-	}
-	args = append(args, l.options.ProxyFlags...)
+	flags := append([]string{"--metrics-address=" + metricsAddress, "--runtime-dir=" + p.runtimeDir}, l.options.ProxyFlags...)
 	if l.options.Cloud {
-		args = append(args, fmt.Sprintf("--address=%s,%s", lanAddress(p.hostNumber, false), lanAddress(p.hostNumber, true)))
+		flags = append(flags, fmt.Sprintf("--address=%s,%s", lanAddress(p.hostNumber, false), lanAddress(p.hostNumber, true)))
 	}
 	if l.options.Envoy {
-		args = append(args, "--http-dataplane=envoy")
+		flags = append(flags, "--http-dataplane=envoy")
 		p.Envoy, err = l.startEnvoy(p.Host, p.runtimeDir)
 		if err != nil {
 			return err
 		}
 	}
-	p.Process, err = l.Run(p.Host, name, l.Binary, args...)
+	command := l.ProxyCommand(name, fleet.ProxyPool, dataplane, kubeconfig, flags...)
+	command.Host = p.Host
+	p.Process, err = l.StartProcess(command)
 	l.Proxies = append(l.Proxies, p)
 	return err
 }
@@ -336,16 +287,8 @@ func interfaceIn(host *netns.Namespace) (ifi *net.Interface, err error) {
 }
 
 // Run starts a program on a host, or outside the network if host is nil. Close kills it.
-func (l *Lab) Run(host *netns.Namespace, name, path string, args ...string) (*testkit.Process, error) {
-	c := testkit.Command{Name: name, Path: path, Args: args, Log: filepath.Join(l.Dir, name+".log")}
-	if host != nil {
-		c.Host = host
-	}
-	p, err := testkit.StartProcess(c)
-	if err == nil {
-		l.stops = append(l.stops, func() { p.Kill() })
-	}
-	return p, err
+func (l *Lab) Run(host testkit.Host, name, path string, args ...string) (*testkit.Process, error) {
+	return l.StartProcess(testkit.Command{Name: name, Path: path, Args: args, Host: host})
 }
 
 // Shell runs a script on a host and returns its output.
@@ -360,12 +303,7 @@ func Shell(host *netns.Namespace, script string) (string, error) {
 }
 
 // Close stops all processes and removes the network.
-func (l *Lab) Close() {
-	for _, stop := range slices.Backward(l.stops) {
-		stop()
-	}
-	l.network.Close()
-}
+func (l *Lab) Close() { _ = l.Stop() }
 
 // Apply applies one YAML object per line. apiVersion defaults to Fairlead's.
 func (l *Lab) Apply(ctx context.Context, lines string) error { return apply(ctx, l.API, lines) }

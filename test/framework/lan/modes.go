@@ -113,26 +113,10 @@ func (l *Lab) startEnvoy(host *netns.Namespace, runtimeDir string) (*testkit.Pro
 
 // serveProxyProtocol answers HTTP requests with a PROXY protocol version 1 header on port 8081 of the Target.
 func (l *Lab) serveProxyProtocol() error {
-	listener, err := l.Target.Listen("tcp4", "0.0.0.0:8081")
-	if err != nil {
-		return err
-	}
-	l.stops = append(l.stops, func() { listener.Close() })
-
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go answerProxied(conn)
-		}
-	}()
-	return nil
+	return l.serve(l.Target, "tcp4", "0.0.0.0:8081", answerProxied)
 }
 
 func answerProxied(conn net.Conn) {
-	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(traffic.Timeout))
 
 	r := bufio.NewReader(conn)

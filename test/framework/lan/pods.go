@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/netns"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -132,7 +133,7 @@ func (p *Pod) addresses() []string {
 
 func (s *Site) serveTCP(p *Pod, port int, handle func(net.Conn)) (err error) {
 	for _, address := range p.addresses() {
-		err = errors.Join(err, s.listenTCP(net.JoinHostPort(address, strconv.Itoa(port)), handle))
+		err = errors.Join(err, s.lab.serve(s.PodHost, "tcp", net.JoinHostPort(address, strconv.Itoa(port)), handle))
 	}
 	return err
 }
@@ -144,12 +145,13 @@ func (s *Site) serveUDP(p *Pod, port int, answer func([]byte) []byte) (err error
 	return err
 }
 
-func (s *Site) listenTCP(address string, handle func(net.Conn)) error {
-	listener, err := s.PodHost.Listen("tcp", address)
+// serve handles each connection to an address of a host in this process, and then closes it.
+func (l *Lab) serve(host *netns.Namespace, network, address string, handle func(net.Conn)) error {
+	listener, err := host.Listen(network, address)
 	if err != nil {
 		return err
 	}
-	s.lab.stops = append(s.lab.stops, func() { listener.Close() })
+	l.OnStop(listener.Close)
 
 	go func() {
 		for {
@@ -171,7 +173,7 @@ func (s *Site) listenUDP(address string, answer func([]byte) []byte) error {
 	if err != nil {
 		return err
 	}
-	s.lab.stops = append(s.lab.stops, func() { conn.Close() })
+	s.lab.OnStop(conn.Close)
 
 	go func() {
 		buffer := make([]byte, 1<<16)

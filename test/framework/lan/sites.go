@@ -13,7 +13,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -54,7 +53,7 @@ type Site struct {
 	// HubLink and APILink are the Agent's connections to the hub and to its own cluster.
 	HubLink, APILink *fleet.Relay
 	Connectors       []*Connector
-	Plane            *testkit.ControlPlane
+	Plane            *fleet.Cluster
 	// Neighbor is the Site as the proxies' side of the Switch sees it.
 	Neighbor Neighbor
 
@@ -180,7 +179,7 @@ func (s *Site) addHost(name string, subnet int) *netns.Namespace {
 }
 
 func (s *Site) startKubeProxy(ctx context.Context) error {
-	if _, err := s.lab.linkHost(s.Node, s.Plane); err != nil {
+	if _, err := s.lab.StartRelay(s.Node, s.Plane.APIServerAddress()); err != nil {
 		return err
 	}
 	podCIDR, podCIDR6 := s.podCIDRs()
@@ -198,36 +197,26 @@ func (s *Site) startConnectors(ctx context.Context) error {
 }
 
 func (s *Site) startCluster(ctx context.Context) (err error) {
-	s.Plane, err = testkit.Start(ctx, testkit.Options{
+	o := testkit.Options{
 		Name:      s.Name,
-		Dir:       filepath.Join(s.lab.Dir, s.Name),
 		DualStack: true,
 		// The Node has no kubelet, so the node lifecycle controller would evict its Pods.
 		Controllers: []string{"serviceaccount", "root-ca-publisher", "clusterrole-aggregation", "endpointslice"},
-	})
-	if err != nil {
-		return err
 	}
-	s.lab.stops = append(s.lab.stops, func() { s.Plane.Stop(context.Background()) })
-
-	scheme, err := kubeclient.Scheme()
-	if err != nil {
-		return err
-	}
-	config := s.Plane.RESTConfig()
-	s.API, err = client.New(config, client.Options{Scheme: scheme})
-	if err != nil {
-		return err
-	}
+	installers := []fleet.Installer{rbac.InstallTenant, rbac.InstallIngress, rbac.InstallTunnel}
 	if s.options.GatewayAPI {
-		if err := testkit.InstallGatewayAPI(ctx, config); err != nil {
-			return err
-		}
+		installers = append(installers, testkit.InstallGatewayAPI)
 	}
-	return errors.Join(rbac.InstallTenant(ctx, config), rbac.InstallIngress(ctx, config), rbac.InstallTunnel(ctx, config))
+
+	s.Plane, err = s.lab.StartCluster(ctx, o, installers...)
+	if err != nil {
+		return err
+	}
+	s.API = s.Plane.API
+	return nil
 }
 
-func (s *Site) startAgent(ctx context.Context) error {
+func (s *Site) startAgent(ctx context.Context) (err error) {
 	reach, flags := "tunnel: true", append([]string{"--tunnel"}, s.options.AgentFlags...)
 	if s.Node != nil {
 		podCIDR, podCIDR6 := s.podCIDRs()
@@ -244,39 +233,27 @@ func (s *Site) startAgent(ctx context.Context) error {
 		return err
 	}
 
-	var hubKubeconfig string
-	err := Wait(ctx, "the hub has a ServiceAccount for "+s.Name, func() (err error) {
-		hubKubeconfig, err = s.lab.Hub.ServiceAccountKubeconfig(ctx, s.Name, v1alpha1.AgentServiceAccount)
-		return err
-	})
+	s.HubLink, err = s.lab.StartRelay(nil, s.lab.Hub.APIServerAddress())
 	if err != nil {
 		return err
 	}
-	kubeconfig, err := s.Plane.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-agent")
+	s.APILink, err = s.lab.StartRelay(nil, s.Plane.APIServerAddress())
 	if err != nil {
 		return err
 	}
 
-	s.HubLink, hubKubeconfig, err = s.lab.link(s.lab.Hub, hubKubeconfig, s.Name+"-agent")
+	agent := fleet.Agent{Tenant: s.Name, Cluster: s.Plane, HubRelay: s.HubLink, ClusterRelay: s.APILink}
+	command, err := s.lab.AgentCommand(ctx, agent, append([]string{"--ingress", "--metrics-address="}, flags...)...)
 	if err != nil {
 		return err
 	}
-	s.APILink, kubeconfig, err = s.lab.link(s.Plane, kubeconfig, s.Name+"-agent")
-	if err != nil {
-		return err
-	}
-
-	args := []string{
-		"agent", "--tenant=" + s.Name, "--ingress", "--metrics-address=",
-		"--hub-kubeconfig=" + hubKubeconfig, "--kubeconfig=" + kubeconfig,
-	}
-	s.Agent, err = s.lab.Run(nil, s.Name+"-agent", s.lab.Binary, append(args, flags...)...)
+	s.Agent, err = s.lab.StartProcess(command)
 	return err
 }
 
 func (s *Site) startConnector(ctx context.Context, lane int) error {
 	host := s.addHost(fmt.Sprint("connector-", lane), 2+lane)
-	if _, err := s.lab.linkHost(host, s.Plane); err != nil {
+	if _, err := s.lab.StartRelay(host, s.Plane.APIServerAddress()); err != nil {
 		return err
 	}
 
@@ -284,10 +261,9 @@ func (s *Site) startConnector(ctx context.Context, lane int) error {
 	if err != nil {
 		return err
 	}
-	process, err := testkit.StartProcess(testkit.Command{
+	process, err := s.lab.StartProcess(testkit.Command{
 		Name: host.Name(),
 		Host: host,
-		Log:  filepath.Join(s.lab.Dir, host.Name()+".log"),
 		Dir:  filepath.Dir(s.lab.Binary), // The user may lack access to the parent directories.
 		Path: "setpriv",
 		Args: []string{
@@ -301,7 +277,6 @@ func (s *Site) startConnector(ctx context.Context, lane int) error {
 	if err != nil {
 		return err
 	}
-	s.lab.stops = append(s.lab.stops, func() { process.Kill() })
 	s.Connectors = append(s.Connectors, &Connector{Process: process, Host: host})
 	return nil
 }
@@ -321,7 +296,7 @@ func (s *Site) connectorKubeconfig(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	s.lab.stops = append(s.lab.stops, func() { os.Remove(file.Name()) })
+	s.lab.Defer(func() { os.Remove(file.Name()) })
 	_, err = file.Write(content)
 	return file.Name(), errors.Join(err, file.Chown(connectorUser, connectorUser), file.Close())
 }

@@ -40,7 +40,7 @@ func startPair(t *testing.T) env {
 
 func startWith(t *testing.T, o lan.Options) env {
 	t.Parallel()
-	l, err := lan.StartWith(t.Context(), t.TempDir(), o)
+	l, err := lan.Start(t.Context(), t.TempDir(), o)
 	kubetest.Must(t, err)
 	t.Cleanup(func() {
 		for _, p := range l.Proxies {

@@ -37,7 +37,7 @@ func TestDHCPWithGSSTSIG(t *testing.T) {
 		kadmin.local ktadd -k keytab DNS/localhost`)
 	kubetest.StartProcess(t, testkit.Command{Name: "krb5kdc", Path: program(t, "krb5kdc"), Args: []string{"-n"}, Env: env})
 	startBIND(t, dir, port, `tkey-gssapi-keytab "`+dir+`/keytab";`)
-	lab, err := lan.Start(t.Context(), t.TempDir(), "nftables")
+	lab, err := lan.Start(t.Context(), t.TempDir(), lan.Options{Dataplane: "nftables", Proxies: 3})
 	kubetest.Must(t, err)
 	t.Cleanup(lab.Close)
 	kubetest.Must(t, rbac.InstallDNS(t.Context(), lab.Hub.RESTConfig()))

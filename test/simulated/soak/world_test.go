@@ -83,7 +83,7 @@ func startLab(t *testing.T, o lan.Options) *lan.Lab {
 	})
 
 	o.Binary = os.Getenv("FAIRLEAD_SOAK_BINARY")
-	lab, err := lan.StartWith(t.Context(), dir, o)
+	lab, err := lan.Start(t.Context(), dir, o)
 	kubetest.Must(t, err)
 	t.Cleanup(lab.Close)
 	return lab

@@ -58,7 +58,7 @@ func start(t *testing.T, flags []string, names ...string) *fixture {
 
 	options := lan.TunnelOptions()
 	options.ProxyFlags = append(options.ProxyFlags, flags...)
-	lab, err := lan.StartWith(t.Context(), dir, options)
+	lab, err := lan.Start(t.Context(), dir, options)
 	kubetest.Must(t, err)
 	t.Cleanup(lab.Close)
 	f := &fixture{Lab: lab}
