@@ -8,7 +8,6 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/providers/aws/api"
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -70,13 +69,6 @@ func (c *cloud) startClusterAPIHub(t *testing.T, installers ...kubetest.Installe
 	hub.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	apply(t, hub, readFile(t, "testdata/crds.yaml"))
 	c.startProvider(t, hub, "--settle-period=0s")
-	startManager(t, hub)
+	hub.StartManager(t, "--leader-elect=false")
 	return hub
-}
-
-func startManager(t *testing.T, hub *kubetest.Cluster) {
-	t.Helper()
-	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{
-		"manager", "--kubeconfig", hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"), "--leader-elect=false",
-	}})
 }

@@ -28,7 +28,7 @@ func testTenantService(t *testing.T) {
 	hub := kubetest.StartHub(t, testkit.Options{Name: "hub"}, rbac.InstallTenant)
 	kubetest.StartNodes(t, hub.ControlPlane, "node-1")
 	c.startProvider(t, hub, "--settle-period=0s", "--resync-period=2s")
-	startManager(t, hub)
+	hub.StartManager(t, "--leader-elect=false")
 	apply(t, hub, strings.NewReplacer("10.0.0.0/24", hub.Subnet().String(), "loadBalancers: 5", "loadBalancers: 1").Replace(c.fill(readFile(t, "../examples/tenant-class.yaml"))))
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod-eu"}}
 	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{

@@ -42,9 +42,7 @@ func startLifecycle(t *testing.T, binary string) *lifecycle {
 		object:    &api.HAProxyLoadBalancer{ObjectMeta: objectMeta("web")},
 	}
 
-	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{
-		"manager", "--leader-elect=false", "--kubeconfig", hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"),
-	}})
+	hub.StartManager(t, "--leader-elect=false")
 	kubetest.StartProcess(t, testkit.Command{Name: "controller", Path: binary, Args: []string{
 		"controller",
 		"--resync-period=1s",

@@ -49,6 +49,27 @@ func StartHub(t testing.TB, o testkit.Options, installers ...Installer) *Cluster
 	return StartCluster(t, o, append([]Installer{crd.Install, rbac.InstallHub, rbac.InstallServiceBackend}, installers...)...)
 }
 
+// StartManager runs a manager for this hub under its ServiceAccount, until the test ends.
+func (c *Cluster) StartManager(t testing.TB, flags ...string) *testkit.Process {
+	t.Helper()
+	command, err := c.harness(t).ManagerCommand(t.Context(), nil, flags...)
+	Must(t, err)
+	return StartProcess(t, command)
+}
+
+// StartAgent is like StartManager, for the agent of a Tenant. The agent serves the cluster in.
+func (c *Cluster) StartAgent(t testing.TB, tenant string, in *Cluster, flags ...string) *testkit.Process {
+	t.Helper()
+	agent := fleet.Agent{Tenant: tenant, Cluster: &fleet.Cluster{ControlPlane: in.ControlPlane}}
+	command, err := c.harness(t).AgentCommand(t.Context(), agent, flags...)
+	Must(t, err)
+	return StartProcess(t, command)
+}
+
+func (c *Cluster) harness(t testing.TB) *fleet.Harness {
+	return &fleet.Harness{Dir: c.Dir(), Binary: Build(t, "cmd/fairlead"), Hub: &fleet.Cluster{ControlPlane: c.ControlPlane}}
+}
+
 // Install runs the installers in order.
 func (c *Cluster) Install(t testing.TB, installers ...Installer) {
 	t.Helper()

@@ -18,7 +18,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
-	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -63,8 +62,8 @@ func TestClusterctl(t *testing.T) {
 		t.Error("the upgrade recreated the proxy admission policy")
 	}
 
-	manager := from.startManager(9410)
-	to.startManager(9411)
+	manager := from.StartManager(from.t, "--metrics-address=127.0.0.1:9410")
+	to.StartManager(to.t, "--metrics-address=127.0.0.1:9411")
 	moved := from.createObjectsToMove()
 	to.state = from.state // The proxy keeps its state directory when it switches hubs.
 	fixture := from.startMoveFixture(moved.cluster(), to)
@@ -311,13 +310,6 @@ func (h *hub) checkUninstalled() {
 	if err := h.API.List(h.t.Context(), &clusterv1.LoadBalancerList{}); err != nil {
 		h.t.Errorf("listing LoadBalancers after uninstalling: %v", err)
 	}
-}
-
-// startManager starts the manager with the RBAC permissions that clusterctl installed.
-func (h *hub) startManager(port int) *testkit.Process {
-	h.t.Helper()
-	return kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: kubetest.Build(h.t, "cmd/fairlead"), Args: []string{"manager",
-		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), fmt.Sprintf("--metrics-address=127.0.0.1:%d", port)}})
 }
 
 // movedObjects records the specs of the Fairlead objects that must move with a Cluster.

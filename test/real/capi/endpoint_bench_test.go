@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/bench/report"
 	"fairlead.dev/fairlead/test/bench/stats"
@@ -78,12 +77,7 @@ func (h *hub) startTenantCluster(name string, p dataPlane) *kubetest.Cluster {
 	tenant := kubetest.StartCluster(h.t, testkit.Options{Name: name}, rbac.InstallTenant)
 	kubetest.StartNodes(h.t, tenant.ControlPlane, "node")
 	h.createTenant(name, tenant.Subnet(), p)
-	kubetest.StartProcess(h.t, testkit.Command{Name: "agent", Path: h.program, Args: []string{
-		"agent",
-		"--tenant=" + name,
-		"--kubeconfig=" + tenant.KubeconfigFor(h.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount),
-		"--hub-kubeconfig=" + h.KubeconfigFor(h.t, name, v1alpha1.AgentServiceAccount),
-	}})
+	h.StartAgent(h.t, name, tenant)
 	return tenant
 }
 

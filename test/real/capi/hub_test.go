@@ -124,8 +124,7 @@ func (h *hub) startFairlead(metrics string) {
 	h.t.Helper()
 	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallServiceBackend, rbac.InstallClusterAPI)
 	h.GrantKubeconfigAccess(h.t)
-	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: h.program, Args: []string{"manager", "--allow-local-control-planes",
-		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + metrics}})
+	h.manager = h.StartManager(h.t, "--allow-local-control-planes", "--metrics-address="+metrics)
 	h.stopManager = h.supervise(h.manager)
 }
 

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/framework/kubetest"
@@ -72,19 +71,15 @@ func (c *cluster) metrics() string {
 // ServiceAccount.
 func startFairlead(t testing.TB, hub, tenant *cluster, agentFlags ...string) {
 	t.Helper()
-	program := kubetest.Build(t, "cmd/fairlead")
 	hub.Install(t, crd.Install, rbac.InstallHub, rbac.InstallServiceBackend)
 	tenant.Install(t, rbac.InstallTenant)
-	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: program, Args: []string{"manager",
-		"--kubeconfig=" + hub.KubeconfigFor(hub.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + hub.metrics()}})
+	hub.StartManager(t, "--metrics-address="+hub.metrics())
 	for name, kind := range map[string]corev1.ServiceType{"hub": corev1.ServiceTypeLoadBalancer, "inside": corev1.ServiceTypeClusterIP} {
 		hub.createYAML(fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: %s}, spec: {service: {type: %s}}}`, name, kind))
 	}
 	hub.createYAML(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `},
 		spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"], externalEndpointNamespaces: ["*"]}}`)
-	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: program, Args: append([]string{"agent", "--tenant=" + tenantName,
-		"--hub-kubeconfig=" + hub.KubeconfigFor(hub.t, tenantName, v1alpha1.AgentServiceAccount),
-		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}, agentFlags...)})
+	hub.StartAgent(t, tenantName, tenant.Cluster, append(agentFlags, "--metrics-address="+tenant.metrics())...)
 }
 
 // startMetalLB starts the MetalLB controller. It gets its own network namespace because it listens

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 // startHub is like startHubWithoutManager, but also runs a manager with the given flags.
 func startHub(t *testing.T, flags ...string) *kubetest.Cluster {
 	h := startHubWithoutManager(t)
-	run(t, kubetest.Build(t, "cmd/fairlead"), append(flags, "manager", "--leader-elect=false", "--metrics-address=", "--kubeconfig="+h.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"))...)
+	h.StartManager(t, append(flags, "--leader-elect=false")...)
 	return h
 }
 

@@ -50,7 +50,7 @@ func TestCredentialRenewal(t *testing.T) {
 		}
 		return out
 	}
-	run("manager", "--kubeconfig="+hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"))
+	hub.StartManager(t)
 	hub.create(t, fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: public}, spec: {ranges: [%s-%s]}}`, hub.Address(100), hub.Address(110)))
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge, annotations: {fairlead.dev/is-default-class: "true"}}, spec: {proxy: {pool: edge, announce: None}, addressPools: [public]}}`)
 

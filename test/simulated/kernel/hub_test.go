@@ -78,15 +78,8 @@ func startHub(t *testing.T) string {
 		s.ProxyKubeconfigs[n] = hub.ProxyKubeconfig(t, n.name())
 	}
 
-	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: s.Fairlead, Args: []string{
-		"manager", "--metrics-address=",
-		"--kubeconfig=" + hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"),
-	}})
-	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: s.Fairlead, Args: []string{
-		"agent", "--metrics-address=", "--tenant=guest", "--ingress",
-		"--kubeconfig=" + hub.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-agent"),
-		"--hub-kubeconfig=" + hub.KubeconfigFor(t, "guest", v1alpha1.AgentServiceAccount),
-	}})
+	hub.StartManager(t)
+	hub.StartAgent(t, "guest", hub, "--ingress")
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	kubetest.Must(t, err)

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/examples/fks-provider/api/controlplane"
 	"fairlead.dev/fairlead/examples/fks-provider/api/infrastructure"
@@ -74,16 +73,8 @@ func newHub(t *testing.T) *hub {
 	kubetest.Must(t, testkit.Create(t.Context(), h.RESTConfig(), fooconfig.Manifests))
 	kubetest.Must(t, testkit.Create(t.Context(), h.RESTConfig(), fksconfig.Manifests))
 	h.foo, h.fks = h.KubeconfigFor(t, "foo-provider-system", "foo-provider"), h.KubeconfigFor(t, "fks-provider-system", "fks-provider")
-	h.startManager(t)
+	h.manager = h.StartManager(t, "--leader-elect=false")
 	return h
-}
-
-// startManager runs the manager under its own identity until the test ends.
-func (h *hub) startManager(t *testing.T) {
-	t.Helper()
-	h.manager = kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{
-		"manager", "--kubeconfig", h.KubeconfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"), "--leader-elect=false",
-	}})
 }
 
 // startFooProvider starts the example provider's controller and the simulated cloud that it
