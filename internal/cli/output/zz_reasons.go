@@ -296,7 +296,7 @@ func reasonText(reason string) string {
 	case "ProbingDirectForwarding":
 		return "A proxy is testing whether the targets can answer clients directly; wait a few seconds."
 	case "ProtectionIgnored":
-		return "A policy or annotation of another implementation restricts access to a Gateway or route, and Fairlead does not apply it; create a RoutePolicy with the same protection."
+		return "A policy or annotation of another implementation may restrict access to a Gateway or route, and Fairlead does not apply it; replace it with a RoutePolicy, and delete it."
 	case "ProviderDegraded":
 		return "The load balancer is serving, but the provider reports a problem; see the message for the cause."
 	case "ProviderError":

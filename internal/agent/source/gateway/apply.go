@@ -208,7 +208,7 @@ func (rec *reconciliation) obsoleteLoadBalancerChanges() (changes []syncer.Chang
 func (rec *reconciliation) isAbandoned(l *clusterv1.LoadBalancer) bool {
 	key, _ := hubname.OriginKey(graph.KindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
-	stillExists := rec.model.Configuration[graph.ObjectRef{graph.KindGateway, key}] != nil
+	stillExists := rec.model.Configuration[graph.ObjectRef{Kind: graph.KindGateway, Key: key}] != nil
 	seenDeleted := rec.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
 	wasNotServed := len(l.Spec.Ports) == 0 && l.Annotations[v1alpha1.AnnotationRetainUntil] == ""
 	return stillExists || seenDeleted || wasNotServed

@@ -212,7 +212,7 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 		// A cluster without Gateway API needs no cache of these.
 		for name, object := range map[string]client.Object{graph.KindConfigMap: &v1.ConfigMap{}, graph.KindNamespace: &v1.Namespace{}} {
 			err := watch(ctx, c, object, func(o client.Object, _ syncer.EventType) {
-				s.enqueueIfReferenced(graph.ObjectRef{name, keyOf(o)})
+				s.enqueueIfReferenced(graph.ObjectRef{Kind: name, Key: keyOf(o)})
 			})
 			if err != nil {
 				return err
@@ -229,7 +229,7 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 		if event != syncer.Updated {
 			s.statusWrites.Forget(o.GetUID())
 		}
-		s.enqueueObject(graph.ObjectRef{kind.Name, keyOf(o)})
+		s.enqueueObject(graph.ObjectRef{Kind: kind.Name, Key: keyOf(o)})
 	})
 }
 

@@ -46,11 +46,11 @@ func ownerOf(o client.Object) graph.ObjectRef {
 	switch o.(type) {
 	case *v1alpha1.Route:
 		if graph.IsRouteKind(kind) {
-			return graph.ObjectRef{kind, origin.Key()}
+			return graph.ObjectRef{Kind: kind, Key: origin.Key()}
 		}
 	case *v1alpha1.TargetGroup:
 		if kind == graph.OriginService {
-			return graph.ObjectRef{graph.KindService, origin.Key()}
+			return serviceRef(origin.Key())
 		}
 	}
 	return allGateways

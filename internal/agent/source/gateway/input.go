@@ -97,7 +97,7 @@ func (s *source) buildModel(ctx context.Context, installed installation, hubRead
 		m.Affected.Insert(ref)
 	}
 	for key := range s.ports {
-		m.Affected.Insert(graph.ObjectRef{graph.KindService, key})
+		m.Affected.Insert(serviceRef(key))
 	}
 	for ref := range s.unusedSince {
 		m.Affected.Insert(ref)
@@ -115,7 +115,7 @@ func (s *source) listObjects(ctx context.Context, installed []graph.Kind) (map[g
 		}
 		err := meta.EachListItemWithAlloc(list, func(item runtime.Object) error {
 			o := item.(client.Object)
-			objects[graph.ObjectRef{kind.Name, keyOf(o)}] = o
+			objects[graph.ObjectRef{Kind: kind.Name, Key: keyOf(o)}] = o
 			return nil
 		})
 		if err != nil {
@@ -146,3 +146,7 @@ func affectedAmong[T any](m *model, all map[graph.ObjectRef]T) map[graph.ObjectR
 }
 
 func keyOf(o client.Object) syncer.Key { return client.ObjectKeyFromObject(o) }
+
+func serviceRef(key syncer.Key) graph.ObjectRef {
+	return graph.ObjectRef{Kind: graph.KindService, Key: key}
+}

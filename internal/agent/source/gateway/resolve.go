@@ -154,7 +154,7 @@ func (rec *reconciliation) resolvePort(ctx context.Context, port *resolvedPort) 
 
 // groupsOf returns the TargetGroups of a Service, sorted by name.
 func (h *hubState) groupsOf(s *v1.Service) (groups []v1alpha1.TargetGroup) {
-	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](h, graph.ObjectRef{graph.KindService, keyOf(s)}) {
+	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](h, serviceRef(keyOf(s))) {
 		groups = append(groups, *group)
 	}
 	return groups

@@ -63,7 +63,7 @@ func (m *model) routePolicyAncestors(p *graph.RoutePolicy) []policyv1.PolicyAnce
 			continue
 		}
 		problem := p.ProblemOn(g)
-		entry := ancestorStatus(p, graph.ObjectRef{graph.KindGateway, keyOf(g)}, problem)
+		entry := ancestorStatus(p, graph.ObjectRef{Kind: graph.KindGateway, Key: keyOf(g)}, problem)
 		if problem != nil {
 			failing = append(failing, entry)
 		} else {

@@ -98,7 +98,7 @@ func (s *source) dropUnusedServices() {
 	for key, used := range s.model.AffectedServices() {
 		if len(used.Routes) == 0 {
 			delete(s.model.Services, key)
-			s.references.Delete(graph.ObjectRef{graph.KindService, key})
+			s.references.Delete(serviceRef(key))
 		}
 	}
 }

@@ -121,7 +121,7 @@ func (s *source) watches() []syncer.Watch {
 			return nil
 		}),
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Secret]) []syncer.Key {
-			s.enqueueIfReferenced(graph.ObjectRef{graph.KindSecret, keyOf(e.Object)})
+			s.enqueueIfReferenced(graph.ObjectRef{Kind: graph.KindSecret, Key: keyOf(e.Object)})
 			return nil
 		}),
 		watchHub[*clusterv1.LoadBalancer](s),
@@ -151,7 +151,7 @@ func (s *source) enqueueIfReferenced(ref graph.ObjectRef) {
 }
 
 func (s *source) enqueueService(o *v1.Service) {
-	s.enqueueIfReferenced(graph.ObjectRef{graph.KindService, keyOf(o)})
+	s.enqueueIfReferenced(serviceRef(keyOf(o)))
 	if isCompanion(o) {
 		s.enqueueObject(originalOf(o)) // Without a reference, the companion must be deleted.
 	} else {
@@ -162,14 +162,14 @@ func (s *source) enqueueService(o *v1.Service) {
 // enqueueSlice requests a reconcile if the model has read a Service that depends on slice.
 func (s *source) enqueueSlice(ctx context.Context, slice *discoveryv1.EndpointSlice) {
 	for _, name := range routing.ServicesOfSlice(ctx, s.Env.Tenant, slice) {
-		s.enqueueIfReferenced(graph.ObjectRef{graph.KindService, syncer.Key{Namespace: slice.Namespace, Name: name}})
+		s.enqueueIfReferenced(serviceRef(syncer.Key{Namespace: slice.Namespace, Name: name}))
 	}
 }
 
 // originalOf returns the Service that a companion or a Service stands for.
 func originalOf(o client.Object) graph.ObjectRef {
 	name := cmp.Or(o.GetLabels()[v1alpha1.LabelCompanionOf], o.GetName())
-	return graph.ObjectRef{graph.KindService, syncer.Key{Namespace: o.GetNamespace(), Name: name}}
+	return serviceRef(syncer.Key{Namespace: o.GetNamespace(), Name: name})
 }
 
 // TrimConfigMap is a cache transform that keeps only the CA certificates of a ConfigMap.
