@@ -205,7 +205,7 @@ func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 	if old != nil && old.Spec.Pool != p.Spec.Pool {
 		f.invalidate(old.Spec.Pool)
 	}
-	if old == nil || old.Status.InstanceID != p.Status.InstanceID {
+	if old == nil || old.Status.InstanceID != p.Status.InstanceID || old.Status.Phase != p.Status.Phase {
 		f.markReportedChanged(p.Name)
 	}
 	f.proxies[p.Name] = p
@@ -214,7 +214,7 @@ func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 
 // markReportedChanged adds every LoadBalancer and TargetGroup in a proxy's ProxyReports to the next
 // Change. Call it when the reports become valid or outdated without being modified, for example
-// because the proxy restarted. The caller must hold f.mu.
+// because the proxy restarted or has finished starting. The caller must hold f.mu.
 func (f *Tracker) markReportedChanged(proxy string) {
 	for namespace, r := range f.reports[proxy] {
 		for _, x := range slices.Concat(r.Rejected, r.Degraded) {

@@ -140,6 +140,23 @@ func TestNewInstanceMarksReportedObjectsChanged(t *testing.T) {
 	}
 }
 
+// A restarted proxy writes its ProxyReports first, and they count only once its phase is Serving.
+func TestEndOfStartMarksReportedObjectsChanged(t *testing.T) {
+	f := newTracker(nil)
+	starting := proxyAt("", "")
+	starting.Status.Phase = v1alpha1.ProxyStarting
+	f.SetProxy(starting)
+	if err := (reportStore{f}).Add(reportAt("1", "b", "web")); err != nil {
+		t.Fatal(err)
+	}
+
+	f.change = newChange()
+	f.SetProxy(proxyAt("1", "5"))
+	if len(f.change.LoadBalancers) != 1 {
+		t.Errorf("got %+v, want the rejected LoadBalancer", f.change)
+	}
+}
+
 func TestLeaseCarriesAppliedVersions(t *testing.T) {
 	f := newTracker(nil)
 	f.SetProxy(proxyAt("", "5"))
