@@ -68,7 +68,7 @@ e2e:
   needs: [build, kube, nft, ip, conntrack, envoy, bird, pgrep]
   packages: [test/simulated/soak]
 - name: demo
-  about: A locked IngressClass, and a noisy tenant's HTTP requests
+  about: The proxy's default data planes, a locked IngressClass, and a noisy tenant's HTTP requests
   needs: [build, kube, nft, envoy]
   packages: [test/simulated/features, test/simulated/isolation]
 - name: schema

@@ -20,6 +20,10 @@ func newProxyCommand(log *app.LogOptions) *cobra.Command {
 registers a Proxy object in the hub and reports its status there. It keeps serving while the hub is
 unreachable. With --state-dir, it can also start without the hub.
 
+By default, the proxy forwards TCP and UDP with nftables, which requires CAP_NET_ADMIN and
+CAP_NET_RAW, and configures an Envoy that runs beside it. Without Envoy, only HTTP and HTTPS ports
+fail. To run without privileges and Envoy, use --dataplane=builtin --http-dataplane=builtin.
+
 On SIGTERM, the proxy closes its listeners and drains connections for up to --shutdown-timeout. The
 hub expects it to return. To remove it permanently, use "fairlead proxy decommission".
 
@@ -42,8 +46,8 @@ with both.`,
 	f.StringSliceVar(&o.Addresses, "address", nil, "IP addresses at which clients reach this host; used by AddressPools with spec.proxyHosts")
 	f.StringSliceVar(&o.AllowTargets, "allow-targets", nil, "CIDRs in which load balancer, loopback, link-local and cloud metadata addresses, the kubelet's ports, and all ports of this host, can be targets; the ranges of Tenants and classes still apply")
 	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host and the hub's control plane nodes can be targets (default: 10256,30000-32767, and 6443 in namespaces without a Tenant)")
-	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
-	f.StringVar(&o.HTTP.Dataplane, "http-dataplane", "builtin", "data plane that serves Ingresses: "+strings.Join(app.HTTPDataplanes(), ", "))
+	f.StringVar(&o.Dataplane, "dataplane", "nftables", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
+	f.StringVar(&o.HTTP.Dataplane, "http-dataplane", "envoy", "data plane that serves Ingresses and Gateways: "+strings.Join(app.HTTPDataplanes(), ", "))
 	f.IntVar(&o.HTTP.ConnectionsPerClient, "http-connections-per-client", app.DefaultHTTPConnectionsPerClient,
 		"maximum connections from one IPv4 address or IPv6 /64 to shared HTTP and HTTPS ports, and to each tenant's own; with 0, only shared ports limit clients, while the proxy is nearly full")
 	f.BoolVar(&o.HTTP.AccessLog, "access-log", false, "write one line of JSON per HTTP request to standard output; Envoy writes to its own standard output")

@@ -9,4 +9,5 @@ configMapGenerator:
 patches:
 - target: {kind: DaemonSet, name: fairlead-proxy}
   patch: |
-    - {op: add, path: /spec/template/spec/containers/0/args/-, value: --http-dataplane=envoy}
+    - {op: test, path: /spec/template/spec/containers/0/args/7, value: --http-dataplane=builtin}
+    - {op: replace, path: /spec/template/spec/containers/0/args/7, value: --http-dataplane=envoy}

@@ -3,6 +3,11 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [proxy.yaml, rbac.yaml]
+patches:
+# These proxies have no Envoy. config/proxy-envoy adds it.
+- target: {kind: DaemonSet, name: fairlead-proxy}
+  patch: |
+    - {op: add, path: /spec/template/spec/containers/0/args/7, value: --http-dataplane=builtin}
 images:
 - name: fairlead
   newName: fairlead

@@ -24,6 +24,7 @@ spec:
     args:
     - proxy
     - --dataplane=nftables
+    - --http-dataplane=builtin
     - --kubeconfig=/etc/fairlead/hub.kubeconfig
     - --token-lifetime=720h
     - --state-dir=/var/lib/fairlead

@@ -21,6 +21,7 @@ spec:
     - --pool=edge
     - --address=$(HOST_IPS)
     - --dataplane=nftables
+    - --http-dataplane=builtin
     - --start-alone
     - --state-dir=/var/lib/fairlead
     - --kubeconfig=/var/lib/fairlead/offline.kubeconfig

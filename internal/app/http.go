@@ -1,7 +1,6 @@
 package app
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -84,7 +83,7 @@ func HTTPDataplanes() []string { return slices.Sorted(maps.Keys(httpDataplanes()
 
 // newHTTPDataplane creates the HTTP data plane that --http-dataplane selects, and rejects flags that do not fit it.
 func newHTTPDataplane(o *ProxyOptions, ports *hostports.Table, r prometheus.Registerer) (*layer7.Dataplane, error) {
-	name := cmp.Or(o.HTTP.Dataplane, "builtin")
+	name := o.HTTP.Dataplane
 	create, ok := httpDataplanes()[name]
 	if !ok {
 		return nil, fmt.Errorf("--http-dataplane %q: must be one of %s", name, strings.Join(HTTPDataplanes(), ", "))

@@ -1,9 +1,16 @@
 package app
 
 import (
+	"slices"
+
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
 )
+
+// nftablesAdvice is the fix for a host on which the default data plane cannot run. The builtin data plane needs no
+// nftables only if it lacks CAP_NET_ADMIN.
+const nftablesAdvice = "run the proxy with CAP_NET_ADMIN and CAP_NET_RAW on a kernel with nftables, " +
+	"or as an ordinary user with --dataplane=builtin"
 
 // missingKernelFeatures tests the kernel, and logs what it lacks. The proxy starts even without a required
 // feature, so that its status can name the cause.
@@ -28,6 +35,9 @@ func (o *ProxyOptions) missingKernelFeatures() []v1alpha1.KernelFeature {
 	for _, f := range features {
 		o.Logger.Warn("the kernel lacks a feature", "feature", f.Name, "needs", f.Needs, "effect", f.Effect)
 		missing = append(missing, v1alpha1.KernelFeature{Name: string(f.Name), Needs: f.Needs, Effect: f.Effect, Required: f.Required})
+	}
+	if o.Dataplane == "nftables" && slices.ContainsFunc(features, func(f feature.Feature) bool { return f.Required }) {
+		o.Logger.Error("the kernel lacks a required feature; " + nftablesAdvice)
 	}
 	return missing
 }

@@ -127,6 +127,9 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Logger: log, Registerer: registry, BindAs: o.BindAs, Ports: ports, ConnectAttempts: o.ConnectAttempts, Suspect: checker.Suspect,
 		NodePorts: o.NodePorts,
 	})
+	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EPROTONOSUPPORT) {
+		return fmt.Errorf("%w; %s", err, nftablesAdvice)
+	}
 	if err != nil {
 		return err
 	}

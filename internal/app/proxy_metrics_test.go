@@ -30,6 +30,7 @@ func TestProxyStartsWithoutMetricsEndpoint(t *testing.T) {
 	certificates := t.TempDir()
 	o := ProxyOptions{
 		Kubeconfig: kubeconfig, Name: "edge-1", Pool: "edge", Dataplane: "builtin", StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		HTTP:    HTTPOptions{Dataplane: "builtin"},
 		Metrics: MetricsOptions{Address: taken.Addr().String(), Secure: true, CertDir: certificates},
 	}
 	ctx, stop := context.WithCancel(t.Context())

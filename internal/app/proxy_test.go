@@ -71,6 +71,7 @@ func (h *hub) startProxy(t *testing.T, name string, o app.ProxyOptions) (stop fu
 		h.kubeconfigs[name] = h.ProxyKubeconfig(t, name)
 	}
 	o.Kubeconfig, o.Name, o.Pool, o.Dataplane = h.kubeconfigs[name], name, "edge", "builtin"
+	o.HTTP.Dataplane = "builtin"
 	o.ShutdownTimeout = time.Second
 	o.AllowTargets = []string{"127.0.0.0/8", "::1/128"}
 	o.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))

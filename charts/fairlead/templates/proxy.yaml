@@ -15,7 +15,7 @@ rules:
   resourceNames: [{{ quote $pool }}]
   verbs: [join]
 {{- $affinity := include "fairlead.proxyAffinity" . | fromYaml }}
-{{- $args := ternary (list "--http-dataplane=envoy") list .Values.envoy.enabled }}
+{{- $args := list (ternary "--http-dataplane=envoy" "--http-dataplane=builtin" .Values.envoy.enabled) }}
 {{- $otlp := .Values.envoy.openTelemetry | default dict }}
 {{- if and .Values.envoy.enabled $otlp.endpoint }}
 {{- $args = append $args (printf "--otlp-endpoint=%s" $otlp.endpoint) }}

@@ -130,10 +130,11 @@ func (h *Harness) AgentCommand(ctx context.Context, a Agent, flags ...string) (t
 	return command, errors.Join(hubErr, ownErr)
 }
 
-// ProxyCommand returns the command of a proxy whose state directory is in Dir.
+// ProxyCommand returns the command of a proxy whose state directory is in Dir. It needs no Envoy, unless flags
+// override --http-dataplane.
 func (h *Harness) ProxyCommand(name, pool, dataplane, kubeconfig string, flags ...string) testkit.Command {
 	return h.command(name, flags, "proxy", "--name="+name, "--pool="+pool, "--dataplane="+dataplane,
-		"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(h.Dir, name))
+		"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(h.Dir, name), "--http-dataplane=builtin")
 }
 
 func (h *Harness) command(name string, flags []string, args ...string) testkit.Command {

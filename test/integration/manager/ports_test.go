@@ -91,7 +91,7 @@ func (h *hub) runProxy(name string, own ...netip.Addr) (stop func()) {
 	return kubetest.Run(h.t, "proxy "+name, func(ctx context.Context) error {
 		return app.RunProxy(ctx, app.ProxyOptions{
 			Kubeconfig: file, Name: name, Pool: h.name, Addresses: addresses, Dataplane: "builtin", AllowTargets: []string{"127.0.0.0/8", "::1/128"},
-			ShutdownTimeout: time.Second, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
+			HTTP: app.HTTPOptions{Dataplane: "builtin"}, ShutdownTimeout: time.Second, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
 		})
 	})
 }

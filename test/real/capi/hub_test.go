@@ -146,7 +146,8 @@ func (h *hub) proxyCommand(p dataPlane) testkit.Command {
 	h.t.Helper()
 	name := p.name + "-1"
 	return testkit.Command{Name: name, Path: h.program, Args: append([]string{"proxy", "--announce=false", "--allow-targets=127.0.0.0/8", "--name=" + name, "--pool=" + p.name,
-		"--dataplane=" + p.name, "--kubeconfig=" + h.ProxyKubeconfig(h.t, name), "--state-dir=" + filepath.Join(h.state, p.name)}, p.args...)}
+		"--dataplane=" + p.name, "--http-dataplane=builtin",
+		"--kubeconfig=" + h.ProxyKubeconfig(h.t, name), "--state-dir=" + filepath.Join(h.state, p.name)}, p.args...)}
 }
 
 // root returns the directory of the main module.

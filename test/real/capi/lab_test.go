@@ -186,7 +186,7 @@ func (l *lab) startProxies() {
 
 		kubeconfig := filepath.Join(l.dir, name+".kubeconfig")
 		kubetest.Must(l.t, l.relay.Kubeconfig(l.ProxyKubeconfig(l.t, name), kubeconfig))
-		l.startOn(host, name, l.program, "proxy", "--name="+name, "--pool=edge", "--dataplane=nftables", "--wireguard=userspace",
+		l.startOn(host, name, l.program, "proxy", "--name="+name, "--pool=edge", "--http-dataplane=builtin", "--wireguard=userspace",
 			"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(l.state, name))
 	}
 }

@@ -103,7 +103,7 @@ func startRoutedProxy(hub env) {
 	// The proxy must outlive the test's context, to confirm the release of its addresses.
 	flags := fmt.Sprintf("--name=routed --kubeconfig=%s --state-dir=%s", kubeconfig, filepath.Join(dir, "state"))
 	var log strings.Builder
-	proxy := host.Command(context.WithoutCancel(t.Context()), strings.Fields("fairlead proxy --pool=routed --dataplane=nftables --token-lifetime=720h "+flags)...)
+	proxy := host.Command(context.WithoutCancel(t.Context()), strings.Fields("fairlead proxy --pool=routed --http-dataplane=builtin --token-lifetime=720h "+flags)...)
 	proxy.Stdout, proxy.Stderr = &log, &log
 	if err := proxy.Start(); err != nil {
 		t.Fatal(err)

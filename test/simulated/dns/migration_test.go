@@ -77,7 +77,8 @@ func TestProviderMigration(t *testing.T) {
 	server := "127.0.0.1:" + port
 	startBIND(t, t.TempDir(), port, "")
 	h := startHub(t, "--dns-resolver="+server)
-	run(t, kubetest.Build(t, "cmd/fairlead"), "proxy", "--announce=false", "--name=edge-1", "--pool=edge", "--allow-targets=127.0.0.0/8", "--metrics-address=", "--kubeconfig="+h.ProxyKubeconfig(t, "edge-1"))
+	run(t, kubetest.Build(t, "cmd/fairlead"), "proxy", "--dataplane=builtin", "--http-dataplane=builtin",
+		"--announce=false", "--name=edge-1", "--pool=edge", "--allow-targets=127.0.0.0/8", "--metrics-address=", "--kubeconfig="+h.ProxyKubeconfig(t, "edge-1"))
 	for n, name := range map[byte]string{240: "a", 241: "b"} {
 		listener, err := net.Listen("tcp", netip.AddrPortFrom(h.Address(n), 6443).String())
 		kubetest.Must(t, err)

@@ -65,6 +65,7 @@ func (w *fixture) startExtraProxy(t *testing.T, name string, block byte) *extraP
 	x.command = testkit.Command{
 		Name: name, Path: w.binary, Log: filepath.Join(w.Dir, fmt.Sprintf("%s-%d.log", name, block)),
 		Args: []string{"proxy", "--announce=false", "--name=" + name, "--pool=" + fleet.ProxyPool, "--kubeconfig=" + relayed, "--state-dir=" + x.state,
+			"--dataplane=builtin", "--http-dataplane=builtin",
 			"--metrics-address=" + metrics.String(), fmt.Sprintf("--bind-as=%s=%s", served, netip.PrefixFrom(x.bindAddress(served.Addr()), served.Bits()))},
 	}
 	x.process, err = testkit.StartProcess(x.command)

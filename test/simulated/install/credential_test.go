@@ -73,7 +73,8 @@ func TestCredentialRenewal(t *testing.T) {
 	startBoth := func() []*testkit.Process {
 		return []*testkit.Process{
 			run("agent", "--token-lifetime=10m", "--hub-kubeconfig="+agentFile, "--kubeconfig="+agentInTenant),
-			run("proxy", "--token-lifetime=10m", "--kubeconfig="+proxyFile, "--name="+proxyName, "--pool=edge", "--announce=false", "--state-dir="+dir),
+			run("proxy", "--dataplane=builtin", "--http-dataplane=builtin",
+				"--token-lifetime=10m", "--kubeconfig="+proxyFile, "--name="+proxyName, "--pool=edge", "--announce=false", "--state-dir="+dir),
 		}
 	}
 	// A Service is programmed only if the agent and the proxy can both write to the hub.

@@ -125,7 +125,7 @@ func startNodes(t *testing.T, settingsPath string) *guest {
 	for n, host := range g.nodes {
 		g.relayAPIServer(t, host.Listen)
 		proxy := kubetest.StartProcess(t, testkit.Command{Name: "proxy on " + n.name(), Host: host, Path: g.Fairlead, Args: []string{
-			"proxy", "--pool=edge", "--dataplane=nftables", "--metrics-address=127.0.0.1:9443",
+			"proxy", "--pool=edge", "--dataplane=nftables", "--http-dataplane=builtin", "--metrics-address=127.0.0.1:9443",
 			"--name=" + n.name(), "--kubeconfig=" + g.ProxyKubeconfigs[n], "--state-dir=" + t.TempDir(),
 		}})
 		g.proxies = append(g.proxies, proxy)

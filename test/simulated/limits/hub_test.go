@@ -95,7 +95,8 @@ func (h *hub) managerKubeconfig() string {
 
 func (h *hub) proxyCommand(name, kubeconfig, state string, flags ...string) testkit.Command {
 	return testkit.Command{Name: name, Path: fairleadBinary, Args: append([]string{
-		"proxy", "--announce=false", "--name=" + name, "--allow-targets=127.0.0.0/8", "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
+		"proxy", "--dataplane=builtin", "--http-dataplane=builtin",
+		"--announce=false", "--name=" + name, "--allow-targets=127.0.0.0/8", "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
 	}, flags...)}
 }
 

@@ -45,7 +45,8 @@ func (h *hub) registerSelfAsTenant(t *testing.T) {
 	})
 	fairlead := h.manager.Command().Path
 	kubetest.StartProcess(t, testkit.Command{Name: "proxy", Path: fairlead, Args: []string{
-		"proxy", "--announce=false", "--name=edge-1", "--pool=edge", "--allow-targets=127.0.0.0/8", "--kubeconfig=" + h.KubeconfigFor(t, v1alpha1.ProxyNamespace, "edge-1"),
+		"proxy", "--dataplane=builtin", "--http-dataplane=builtin",
+		"--announce=false", "--name=edge-1", "--pool=edge", "--allow-targets=127.0.0.0/8", "--kubeconfig=" + h.KubeconfigFor(t, v1alpha1.ProxyNamespace, "edge-1"),
 		"--bind-as=192.0.2.0/24=" + netip.PrefixFrom(h.Address(0), 24).String(),
 	}})
 	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: fairlead, Args: []string{

@@ -199,7 +199,7 @@ func (s *Server) Apply(ctx context.Context, c *layer7.Config) ([]lb.Problem, err
 		case session != nil && s.allCompleted() && !s.awaitsOtherEnvoys(ctx):
 			return session.problems, nil
 		case session == nil && s.allCompleted() && !s.awaitsConnection(c):
-			return unavailable(c, "Envoy is not connected to the proxy; check that it is running, and check its logs"), nil
+			return unavailable(c, "Envoy is not connected to the proxy; start it and check its logs"), nil
 		case ctx.Err() != nil:
 			s.unconfirmed = true
 			return nil, fmt.Errorf("waiting for Envoy to confirm its configuration: %w", ctx.Err())
@@ -267,7 +267,9 @@ func (s *Server) newest() *session {
 	return nil
 }
 
+// unavailable rejects all listeners. Envoy is the default, so the message also says how to do without it.
 func unavailable(c *layer7.Config, message string) []lb.Problem {
+	message += ", or use --http-dataplane=builtin"
 	var problems []lb.Problem
 	for _, l := range c.Listeners {
 		problem := l.Problem("DataplaneUnavailable", message)
