@@ -67,12 +67,12 @@ func (l *layout) writeCounters(t *transaction, front *frontend) {
 
 // saveCounters reads the traffic counters before a rebuild replaces the table, so that the new table
 // continues from the same values. The table may have none.
-func (f *Forwarder) saveCounters() map[string]*portcount.Port {
+func (k *kernelTable) saveCounters() map[string]*portcount.Port {
 	saved := map[string]*portcount.Port{}
-	for _, family := range f.layout.families() {
-		ports, err := family.counters.Read(f.layout.Table, f.o.Writes)
+	for _, family := range k.layout.families() {
+		ports, err := family.counters.Read(k.layout.Table, k.conn)
 		if err != nil && !errors.Is(err, unix.ENOENT) {
-			f.o.Logger.Warn("failed to read the traffic counters for direct forwarding; they restart from zero", "err", err)
+			k.log.Warn("failed to read the traffic counters for direct forwarding; they restart from zero", "err", err)
 		}
 		maps.Copy(saved, ports)
 	}
@@ -83,7 +83,7 @@ func (f *Forwarder) saveCounters() map[string]*portcount.Port {
 func (f *Forwarder) Serves(s lb.Socket) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.kernel.err == nil && f.frontends[s] != nil
+	return f.table.err == nil && f.model.frontends[s] != nil
 }
 
 // Samples returns the traffic counters of the directly forwarded frontends that have had traffic, for the
@@ -128,5 +128,5 @@ type tableState struct {
 func (f *Forwarder) tableState() tableState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return tableState{exists: f.kernel.handle != 0, failed: f.kernel.err != nil, rebuilds: f.kernel.rebuilds}
+	return tableState{exists: f.table.handle != 0, failed: f.table.err != nil, rebuilds: f.table.rebuilds}
 }

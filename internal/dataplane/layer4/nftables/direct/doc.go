@@ -6,9 +6,9 @@
 //	                                        │ miss     │
 //	                                        └─▶ slots ─┘
 //
-// Start reading at Forwarder.Apply. It updates the in-memory model (model.go, plan.go), and writes the
-// differences to the kernel (kernel.go). chains.go has the rules that a packet passes. Two goroutines run in
-// the background: one scans the cached flows (scan.go), and one probes the nodes (probe.go).
+// Start reading at Forwarder.Apply. It updates the model and its nodeSet, and kernelTable writes the differences
+// to the kernel. chains.go has the rules that a packet passes. Two goroutines run in the background: the scanner
+// reads the cached flows, and the prober tests the nodes. flowSharer holds the flows that proxies exchange.
 //
 // In the model, a node is a target address. A profile is a table of slots, which the frontends with the same
 // targets and settings share. A cache holds the flows and profiles of one tenant and IP family.

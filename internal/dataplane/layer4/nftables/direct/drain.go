@@ -121,7 +121,7 @@ func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, successor := range successors {
-		if front := f.frontends[id.Socket()]; front != nil && front.closed != nil && front.ID == id {
+		if front := f.model.frontends[id.Socket()]; front != nil && front.closed != nil && front.ID == id {
 			front.Frontend = successor
 			front.profile.cache.scanBy(time.Now())
 		}
@@ -131,8 +131,8 @@ func (f *Forwarder) RestrictDraining(successors map[lb.FrontendID]*lb.Frontend) 
 // distrustCaches records that the caches may lack open flows, for example after a restart or the loss of
 // another proxy. Each such flow sends a packet or times out within tcpTimeout. Until then, openFlows reports
 // a target as drained only after its drain timeout.
-func (f *Forwarder) distrustCaches(now time.Time) {
-	for _, c := range f.caches {
+func (m *model) distrustCaches(now time.Time) {
+	for _, c := range m.caches {
 		c.completeAt = now.Add(tcpTimeout)
 	}
 }
@@ -150,9 +150,9 @@ func (c *cache) hasDrains() bool {
 // signals Options.Changed if the result has changed.
 func (f *Forwarder) publish(now time.Time) {
 	next := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
-	for c := range f.draining {
+	for c := range f.model.draining {
 		if !c.hasDrains() {
-			delete(f.draining, c)
+			delete(f.model.draining, c)
 		}
 		for front := range c.closed {
 			next.Closing[front.ID] = max(front.closed.open, 1)
@@ -176,5 +176,5 @@ func (f *Forwarder) publish(now time.Time) {
 		return
 	}
 	f.observation.Store(&next)
-	wake.Signal(f.o.Changed)
+	wake.Signal(f.changed)
 }

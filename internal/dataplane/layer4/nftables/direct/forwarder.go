@@ -1,7 +1,6 @@
 package direct
 
 import (
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -31,95 +30,72 @@ type Options struct {
 // Forwarder forwards the frontends that have lb.ForwardDirect, and tests those that have lb.ForwardProbeDirect.
 // While there are none, it has no table and does nothing. It is safe for concurrent use.
 type Forwarder struct {
-	o      Options
+	log    *slog.Logger
 	layout *layout
+	reads  *nl.Conn
 
-	observation      atomic.Pointer[dataplane.Observation]
-	displacedChanged chan struct{}
+	// observation is the result of Observe, and changed is signaled when it changes.
+	observation atomic.Pointer[dataplane.Observation]
+	changed     chan struct{}
 
-	wakeScanner, wakeProber, done chan struct{}
-	start                         sync.Once
-	running                       sync.WaitGroup
+	done    chan struct{}
+	start   sync.Once
+	running sync.WaitGroup
 
-	// mu guards the fields below.
-	mu sync.Mutex
-	// config is nil before the first Apply.
-	config *lb.Config
-	// sockets and host are nil until a frontend needs them.
-	sockets *sockets
-	host    *host
-
-	frontends map[lb.Socket]*frontend
-	byPool    index[dataplane.PoolRef, *frontend]
-	byTarget  index[netip.Addr, *group]
-	caches    map[cacheKey]*cache
-	cacheIDs  idPool
-	nodes     map[netip.Addr]*node
-	byMark    map[mark]*node
-	lastNode  mark
-	// unserved holds the frontends for which no ID was left.
-	unserved map[lb.FrontendID]*lb.Frontend
-	// probed holds the frontends with lb.ForwardProbeDirect, and verdicts caches their results.
-	probed   map[lb.FrontendID]*lb.Frontend
-	verdicts map[verdictKey]verdict
-	// peerFlows holds the displaced flows of each peer.
-	peerFlows map[string]flowsBySocket
-	// displaced holds the displaced flows of each tenant. A slice is replaced, not modified.
-	displaced map[lb.TenantID][]dataplane.Flow
-	// draining holds the caches that may have a drain to report.
-	draining map[*cache]struct{}
-	// undecided holds the nodes that await their first result. The others are probed only in complete rounds,
-	// of which the last was at completeRoundAt.
-	undecided       map[*node]bool
-	completeRoundAt time.Time
-	// delegationChanges holds the sockets for which the result of LocalNode may have changed.
-	delegationChanges []lb.Socket
-
-	// denied is the last value of counterDenied.
-	denied uint64
-
-	kernel kernelState
+	// mu guards the state of the parts below. Only the scanner and the prober lock it themselves.
+	mu      sync.Mutex
+	host    *hostReader
+	model   *model
+	table   *kernelTable
+	peers   *flowSharer
+	scanner *scanner
+	prober  *prober
 }
 
 // New returns a Forwarder. It changes nothing until Apply is called.
 func New(o Options) *Forwarder {
+	l := newLayout(o.Table)
+	h := &hostReader{inNamespace: o.InNamespace}
+	m := newModel(l, h)
 	f := &Forwarder{
-		o:                o,
-		layout:           newLayout(o.Table),
-		displacedChanged: make(chan struct{}, 1),
-		wakeScanner:      make(chan struct{}, 1),
-		wakeProber:       make(chan struct{}, 1),
-		done:             make(chan struct{}),
-		peerFlows:        map[string]flowsBySocket{},
+		log:     o.Logger,
+		layout:  l,
+		reads:   o.Reads,
+		changed: o.Changed,
+		done:    make(chan struct{}),
+		host:    h,
+		model:   m,
+		table:   &kernelTable{log: o.Logger, layout: l, conn: o.Writes, model: m},
+		peers:   newFlowSharer(l, o.Writes, m),
 	}
-	f.reset()
+
+	w := worker{log: o.Logger, layout: l, reads: o.Reads, mu: &f.mu, model: m, syncInBackground: f.syncInBackground}
+	f.scanner = &scanner{worker: w, table: f.table, peers: f.peers, wake: make(chan struct{}, 1)}
+	f.prober = &prober{worker: w, nodes: m.nodes, host: h}
 	f.observation.Store(&dataplane.Observation{})
 	return f
 }
 
-// reset forgets the configuration and all state derived from it. It does not change the kernel's table, but
-// marks it as stale.
-func (f *Forwarder) reset() {
-	if len(f.displaced) > 0 {
-		wake.Signal(f.displacedChanged)
-	}
+// worker holds what the scanner and the prober both need. Each runs in its own goroutine, and reads from the
+// kernel without holding mu.
+type worker struct {
+	log    *slog.Logger
+	layout *layout
+	reads  *nl.Conn
 
-	f.config = nil
-	f.displaced = map[lb.TenantID][]dataplane.Flow{}
-	f.draining = map[*cache]struct{}{}
-	f.undecided = map[*node]bool{}
-	f.frontends = map[lb.Socket]*frontend{}
-	f.byPool = index[dataplane.PoolRef, *frontend]{}
-	f.byTarget = index[netip.Addr, *group]{}
-	f.caches = map[cacheKey]*cache{}
-	f.cacheIDs = idPool{limit: cacheIDs}
-	f.nodes = map[netip.Addr]*node{}
-	f.byMark = map[mark]*node{}
-	f.lastNode = firstNodeMark
-	f.unserved = map[lb.FrontendID]*lb.Frontend{}
-	f.probed = map[lb.FrontendID]*lb.Frontend{}
-	f.verdicts = map[verdictKey]verdict{}
-	f.kernel = kernelState{stale: true, rebuilds: f.kernel.rebuilds, dirty: newDirty(), unsettled: map[*profile]struct{}{}}
+	mu    *sync.Mutex
+	model *model
+	// syncInBackground writes the worker's changes of the model to the kernel. The caller must hold mu.
+	syncInBackground func(now time.Time)
+}
+
+// reset forgets the configuration and all state derived from it. It does not change the kernel's table, but
+// marks it as outdated.
+func (f *Forwarder) reset() {
+	f.model.reset()
+	f.peers.withdrawDisplaced()
+	f.table.handle = 0
+	f.table.err = nil
 }
 
 // Apply returns once new flows are forwarded according to next. changes is lb.Diff(previous, next).
@@ -129,29 +105,69 @@ func (f *Forwarder) reset() {
 func (f *Forwarder) Apply(previous, next *lb.Config, changes lb.Changes) []lb.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if previous != f.config {
-		changes = lb.Diff(f.config, next)
+	if previous != f.model.config {
+		changes = lb.Diff(f.model.config, next)
 	}
 
 	now := time.Now()
-	isFirst := f.config == nil
-	f.config = next
-	f.plan(&changes, now)
+	isFirst := f.model.config == nil
+	f.model.config = next
+	f.model.plan(&changes, now)
 	if isFirst {
-		f.distrustCaches(now)
+		f.model.distrustCaches(now)
 	}
 
 	if err := f.sync(now); err != nil {
-		f.o.Logger.Error("failed to update the nftables table for direct forwarding", "err", err)
+		f.log.Error("failed to update the nftables table for direct forwarding", "err", err)
 		if revokesAccess(&changes) {
 			f.failClosed(now)
 		}
 	}
-	if f.isInUse() || f.kernel.err != nil {
+	if f.model.isInUse() || f.table.err != nil {
 		f.startBackground()
 	}
 	f.publish(now)
 	return f.problems()
+}
+
+// sync writes the changes of the model to the kernel, or deletes the table if no frontend needs it.
+func (f *Forwarder) sync(now time.Time) error {
+	for p := range f.model.dirty.profiles {
+		if len(p.frontends) > 0 {
+			continue
+		}
+		if cacheRemoved := f.model.forgetProfile(p); cacheRemoved {
+			f.peers.publishDisplaced(p.cache.tenant)
+		}
+	}
+
+	if !f.model.isInUse() {
+		return f.retire()
+	}
+	return f.table.update(now)
+}
+
+// syncInBackground is like sync, and logs only the first of several errors in a row.
+func (f *Forwarder) syncInBackground(now time.Time) {
+	wasFailing := f.table.err != nil
+	if err := f.sync(now); err != nil && !wasFailing {
+		f.log.Error("failed to update the nftables table for direct forwarding", "err", err)
+	}
+	f.publish(now)
+}
+
+// retire deletes the table when no frontend needs it any more, or when a previous process has left it.
+func (f *Forwarder) retire() error {
+	if !f.model.dirty.table && f.table.handle == 0 {
+		return nil
+	}
+
+	config := f.model.config
+	f.reset()
+	f.model.config = config
+	f.host.current = nil
+	clear(f.peers.peerFlows)
+	return f.table.recordResult(f.table.delete())
 }
 
 // revokesAccess reports whether the changes may take access away: they remove a direct frontend, set source
@@ -170,20 +186,18 @@ func revokesAccess(changes *lb.Changes) bool {
 
 // failClosed deletes a table that could not be updated. Clients get NAT until a rebuild succeeds.
 func (f *Forwarder) failClosed(now time.Time) {
-	if err := f.deleteTable(); err != nil {
-		f.o.Logger.Error("failed to delete the outdated table for direct forwarding", "err", err)
+	if err := f.table.delete(); err != nil {
+		f.log.Error("failed to delete the outdated table for direct forwarding", "err", err)
 	}
-	f.distrustCaches(now)
+	f.model.distrustCaches(now)
 }
-
-func (f *Forwarder) isInUse() bool { return len(f.caches)+len(f.probed)+len(f.unserved) > 0 }
 
 func (f *Forwarder) startBackground() {
 	f.start.Do(func() {
-		f.running.Go(f.runScanner)
-		f.running.Go(f.runProber)
+		f.running.Go(func() { f.scanner.run(f.done) })
+		f.running.Go(func() { f.prober.run(f.done) })
 	})
-	wake.Signal(f.wakeScanner)
+	wake.Signal(f.scanner.wake)
 }
 
 // Problem reasons. They must match the condition reasons in the API.
@@ -196,7 +210,7 @@ const (
 // nodes have not passed the probe. If the table could not be written, all configured frontends get that
 // error.
 func (f *Forwarder) problems() (problems []lb.Problem) {
-	add := func(id lb.FrontendID, v verdict) {
+	add := func(id lb.FrontendID, p problem) {
 		object := lb.ObjectRef{
 			Kind:      lb.KindLoadBalancer,
 			Namespace: string(id.Tenant),
@@ -205,19 +219,19 @@ func (f *Forwarder) problems() (problems []lb.Problem) {
 			Protocol:  id.Protocol,
 			Address:   id.Address,
 		}
-		problems = append(problems, lb.Problem{Object: object, Field: "spec.forwarding", Effect: lb.Degraded, Reason: v.reason, Message: v.message})
+		problems = append(problems, lb.Problem{Object: object, Field: "spec.forwarding", Effect: lb.Degraded, Reason: p.reason, Message: p.message})
 	}
 
-	for id := range f.unserved {
+	for id := range f.model.unserved {
 		add(id, unavailable("the proxy has too many directly forwarded ports; ask the hub administrator to add a proxy pool"))
 	}
 
-	if err := f.kernel.err; err != nil {
+	if err := f.table.err; err != nil {
 		failure := unavailable("the proxy host rejects the rules for direct forwarding (%v); ask the hub administrator to run fairlead check", err)
-		for id := range f.probed {
+		for id := range f.model.probed {
 			add(id, failure)
 		}
-		for _, front := range f.frontends {
+		for _, front := range f.model.frontends {
 			if front.closed == nil {
 				add(front.ID, failure)
 			}
@@ -225,9 +239,10 @@ func (f *Forwarder) problems() (problems []lb.Problem) {
 		return problems
 	}
 
-	for id, front := range f.probed {
-		if v := f.verdictFor(front); v.reason != "" {
-			add(id, v)
+	for id, front := range f.model.probed {
+		_, targets := f.model.poolAndGroup(front)
+		if p := f.model.nodes.problemFor(front.ID.Address, targets); p.reason != "" {
+			add(id, p)
 		}
 	}
 	return problems
@@ -238,10 +253,10 @@ func (f *Forwarder) problems() (problems []lb.Problem) {
 func (f *Forwarder) LocalNode(s lb.Socket) netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.kernel.err != nil {
+	if f.table.err != nil {
 		return netip.Addr{}
 	}
-	return f.frontends[s].localNode()
+	return f.model.frontends[s].localNode()
 }
 
 // TakeDelegationChanges returns the sockets for which the result of LocalNode may have changed since the last
@@ -249,8 +264,8 @@ func (f *Forwarder) LocalNode(s lb.Socket) netip.Addr {
 func (f *Forwarder) TakeDelegationChanges() []lb.Socket {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	sockets := f.delegationChanges
-	f.delegationChanges = nil
+	sockets := f.model.delegationChanges
+	f.model.delegationChanges = nil
 	return sockets
 }
 
@@ -264,9 +279,7 @@ func (f *Forwarder) Close() {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.sockets != nil {
-		f.sockets.close()
-	}
+	f.host.close()
 }
 
 // Purge deletes the table. This breaks open connections.
@@ -274,27 +287,5 @@ func (f *Forwarder) Purge() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reset()
-	return f.deleteTable()
-}
-
-// readHost reads the host's interfaces, and opens the sockets for that if necessary.
-func (f *Forwarder) readHost() (*host, error) {
-	if f.sockets == nil {
-		err := f.o.InNamespace(func() (err error) {
-			f.sockets, err = openSockets()
-			return err
-		})
-		if err != nil {
-			return nil, fmt.Errorf("opening sockets: %w", err)
-		}
-	}
-	return f.sockets.readHost()
-}
-
-func sortedFaults(faults map[netip.Addr]string) (sorted []dataplane.TargetFault) {
-	for address, cause := range faults {
-		sorted = append(sorted, dataplane.TargetFault{Address: address, Cause: cause})
-	}
-	slices.SortFunc(sorted, func(a, b dataplane.TargetFault) int { return a.Address.Compare(b.Address) })
-	return sorted
+	return f.table.delete()
 }

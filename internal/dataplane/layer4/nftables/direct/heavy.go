@@ -36,7 +36,7 @@ func clientsOverShare(held map[netip.Prefix]int, size int, wasHeavy map[netip.Pr
 // shareCache keeps a few clients from filling a tenant's cache. After the cache has overflowed, it stops the
 // caching of the heavy clients' new flows, and returns their excess entries for deletion. It picks only
 // entries whose slot leads to the same node, so deleting them breaks no connection.
-func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess []entry, err error) {
+func (s *scanner) shareCache(c *cache, entries []entry, now time.Time) (excess []entry, err error) {
 	// Wait for an overflow before limiting clients. The overflow also tells the drains that the cache lacks
 	// flows; see readCounters.
 	if len(c.heavyClients) == 0 && now.Sub(c.overflowedAt) > idleScanInterval {
@@ -51,13 +51,13 @@ func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess
 			held[e.client()]++
 		}
 
-		debts := clientsOverShare(held, int(set.Size), c.heavyClients)
-		for client := range debts {
+		toEvict := clientsOverShare(held, int(set.Size), c.heavyClients)
+		for client := range toEvict {
 			heavy[client] = true
 		}
 		for _, e := range inSet {
-			if debts[e.client()] > 0 && f.followsSlot(e) {
-				debts[e.client()]--
+			if toEvict[e.client()] > 0 && s.followsSlot(e) {
+				toEvict[e.client()]--
 				excess = append(excess, e)
 			}
 		}
@@ -66,15 +66,15 @@ func (f *Forwarder) shareCache(c *cache, entries []entry, now time.Time) (excess
 	if len(heavy) > 0 {
 		c.scanBy(now.Add(idleScanInterval))
 	}
-	return excess, f.writeHeavyClients(c, heavy)
+	return excess, s.writeHeavyClients(c, heavy)
 }
 
 func (e entry) client() netip.Prefix { return fairshare.Client(e.key.client.Addr()) }
 
 // followsSlot reports whether a cached flow would reach the same node by its hash alone. Only such entries
 // can be evicted from a full cache without breaking a connection.
-func (f *Forwarder) followsSlot(e entry) bool {
-	front := f.frontends[e.key.socket]
+func (s *scanner) followsSlot(e entry) bool {
+	front := s.model.frontends[e.key.socket]
 	if front == nil {
 		return false
 	}
@@ -85,7 +85,7 @@ func (f *Forwarder) followsSlot(e entry) bool {
 
 // writeHeavyClients updates the kernel's set of clients whose new flows are not cached, so that it equals
 // heavy.
-func (f *Forwarder) writeHeavyClients(c *cache, heavy map[netip.Prefix]bool) error {
+func (s *scanner) writeHeavyClients(c *cache, heavy map[netip.Prefix]bool) error {
 	t := newTransaction()
 	for client := range c.heavyClients {
 		if !heavy[client] {
@@ -101,8 +101,8 @@ func (f *Forwarder) writeHeavyClients(c *cache, heavy map[netip.Prefix]bool) err
 		return nil
 	}
 
-	t.writeElements(f.layout.Table)
-	if err := f.o.Writes.Commit(&t.Batch); err != nil {
+	t.writeElements(s.layout.Table)
+	if err := s.table.conn.Commit(&t.Batch); err != nil {
 		return fmt.Errorf("writing set %s: %w", c.heavy.Name, err)
 	}
 	c.heavyClients = heavy

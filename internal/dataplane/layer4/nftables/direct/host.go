@@ -73,6 +73,34 @@ func (h *host) hasSameDevices(other *host) bool {
 	return slices.EqualFunc(h.devices, other.devices, func(a, b device) bool { return a.index == b.index && a.name == b.name })
 }
 
+// hostReader reads the host's interfaces.
+type hostReader struct {
+	inNamespace func(func() error) error
+	// sockets and current are nil until a frontend needs them. The caller of read updates current.
+	sockets *sockets
+	current *host
+}
+
+// read reads the host's interfaces, and opens the sockets for that if necessary.
+func (r *hostReader) read() (*host, error) {
+	if r.sockets == nil {
+		err := r.inNamespace(func() (err error) {
+			r.sockets, err = openSockets()
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("opening sockets: %w", err)
+		}
+	}
+	return r.sockets.readHost()
+}
+
+func (r *hostReader) close() {
+	if r.sockets != nil {
+		r.sockets.close()
+	}
+}
+
 // sockets gives access to the interfaces and neighbors of a network namespace.
 type sockets struct {
 	routes *netlink.Handle

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,31 +18,21 @@ import (
 // settleDelay is how long the new node of a slot is pending. It covers a handshake with a retransmission.
 const settleDelay = 3 * time.Second
 
-// kernelState describes how the table in the kernel differs from the model.
-type kernelState struct {
+// kernelTable keeps the nftables table for direct forwarding equal to the model.
+type kernelTable struct {
+	log    *slog.Logger
+	layout *layout
+	conn   *nl.Conn
+	model  *model
+
 	// handle is the kernel's ID for the table, or 0 if there is none.
 	handle uint64
-	// stale is true if the table must be rebuilt. err is the error of the last attempt.
-	stale bool
-	err   error
+	// err is the error of the last attempt to rebuild or delete the table.
+	err error
 	// rebuilds counts the tables that this process has created.
 	rebuilds int
-
-	dirty dirty
-	// unsettled holds the profiles that have pending slots.
-	unsettled map[*profile]struct{}
-}
-
-// dirty holds the objects that the next transaction must write.
-type dirty struct {
-	caches             map[*cache]struct{}
-	profiles           map[*profile]struct{}
-	frontends          map[*frontend]struct{}
-	newNodes, oldNodes []*node
-}
-
-func newDirty() dirty {
-	return dirty{caches: map[*cache]struct{}{}, profiles: map[*profile]struct{}{}, frontends: map[*frontend]struct{}{}}
+	// denied is the last value of counterDenied.
+	denied uint64
 }
 
 // transaction collects the changes of set elements, so that each set needs few messages.
@@ -85,107 +76,86 @@ func (t *transaction) writeElements(table nft.Table) {
 	clear(t.adds)
 }
 
-// sync writes the pending changes to the nftables table for direct forwarding. If an incremental update fails,
-// it rebuilds the table, and if no frontend needs the table, it deletes it. When rebuilds start or stop
-// failing, it queues all sockets for TakeDelegationChanges, so that the main table is updated for them.
-func (f *Forwarder) sync(now time.Time) error {
-	for p := range f.kernel.dirty.profiles {
-		if len(p.frontends) == 0 {
-			f.forgetProfile(p)
-		}
-	}
-	if !f.isInUse() {
-		return f.retire()
-	}
-
-	if !f.kernel.stale && f.kernel.handle != 0 {
+// update writes the pending changes to the table. If an incremental update fails, it rebuilds the table. When
+// rebuilds start or stop failing, it queues all sockets for TakeDelegationChanges, so that the main table is
+// updated for them.
+func (k *kernelTable) update(now time.Time) error {
+	if !k.model.dirty.table && k.handle != 0 {
 		t := newTransaction()
-		f.writeChanges(t, now)
-		err := f.o.Writes.Commit(&t.Batch)
+		k.writeChanges(t, now)
+		err := k.conn.Commit(&t.Batch)
 		if err == nil {
 			return nil
 		}
-		f.o.Logger.Info("kernel rejected an update for direct forwarding; rebuilding the table", "err", err)
+		k.log.Info("kernel rejected an update for direct forwarding; rebuilding the table", "err", err)
 	}
 
-	err := f.rebuild(now)
-	if (err == nil) != (f.kernel.err == nil) {
-		for socket := range f.frontends {
-			f.delegationChanges = append(f.delegationChanges, socket)
+	err := k.rebuild(now)
+	if (err == nil) != (k.err == nil) {
+		for socket := range k.model.frontends {
+			k.model.delegationChanges = append(k.model.delegationChanges, socket)
 		}
 	}
-	f.kernel.stale = err != nil
-	f.kernel.err = err
+	return k.recordResult(err)
+}
+
+// recordResult stores and returns the result of a rebuild or a deletion. After a failure, the next sync tries again.
+func (k *kernelTable) recordResult(err error) error {
+	k.err = err
+	k.model.dirty.table = err != nil
 	return err
 }
 
-// retire deletes the table when no frontend needs it any more, or when a previous process has left it.
-func (f *Forwarder) retire() error {
-	if !f.kernel.stale && f.kernel.handle == 0 {
-		return nil
-	}
-
-	config := f.config
-	f.reset()
-	f.config = config
-	f.host = nil
-	clear(f.peerFlows)
-
-	f.kernel.err = f.deleteTable()
-	f.kernel.stale = f.kernel.err != nil
-	return f.kernel.err
-}
-
-// deleteTable removes the nftables table for direct forwarding from the kernel, if it exists. retire calls it
+// delete removes the nftables table for direct forwarding from the kernel, if it exists. retire calls it
 // when no frontend needs the table, which a previous process may have left.
-func (f *Forwarder) deleteTable() error {
-	handle, err := f.layout.Handle(f.o.Writes)
+func (k *kernelTable) delete() error {
+	handle, err := k.layout.Handle(k.conn)
 	if err != nil {
-		return fmt.Errorf("deleting nftables table netdev %s: %w", f.layout.Name, err)
+		return fmt.Errorf("deleting nftables table netdev %s: %w", k.layout.Name, err)
 	}
 	if handle == 0 {
 		return nil
 	}
-	return f.layout.Purge(f.o.Writes)
+	return k.layout.Purge(k.conn)
 }
 
 // rebuild replaces the whole table with one that matches the model and the host's current interfaces. It uses
 // one transaction and copies the cached flows and traffic counters, so open connections keep their nodes.
-func (f *Forwarder) rebuild(now time.Time) error {
-	l := f.layout
-	host, err := f.readHost()
+func (k *kernelTable) rebuild(now time.Time) error {
+	l := k.layout
+	host, err := k.model.nodes.host.read()
 	if err != nil {
 		return err
 	}
-	f.host = host
+	k.model.nodes.host.current = host
 
-	handle, err := l.Handle(f.o.Writes)
+	handle, err := l.Handle(k.conn)
 	if err != nil {
 		return fmt.Errorf("reading nftables table netdev %s: %w", l.Name, err)
 	}
 	t := newTransaction()
 	var flows []savedFlow
 	if handle != 0 {
-		if flows, err = f.saveFlows(); err != nil {
-			f.o.Logger.Warn("failed to read the cached flows; connections to changed targets may break", "err", err)
+		if flows, err = k.saveFlows(); err != nil {
+			k.log.Warn("failed to read the cached flows; connections to changed targets may break", "err", err)
 		}
 		l.Delete(&t.Batch)
 	}
-	if f.kernel.handle != 0 && (handle == 0 || err != nil) {
-		f.distrustCaches(now)
+	if k.handle != 0 && (handle == 0 || err != nil) {
+		k.model.distrustCaches(now)
 	}
 
-	f.markAllDirty(now)
+	k.markAllDirty(now)
 	l.addTo(&t.Batch, host.devices)
-	f.restoreFlows(t, flows, now)
-	t.savedCounters = f.saveCounters() // Packets between here and the commit are not counted.
-	f.writeChanges(t, now)
-	if err := f.o.Writes.Commit(&t.Batch); err != nil {
+	k.restoreFlows(t, flows, now)
+	t.savedCounters = k.saveCounters() // Packets between here and the commit are not counted.
+	k.writeChanges(t, now)
+	if err := k.conn.Commit(&t.Batch); err != nil {
 		return fmt.Errorf("creating nftables table netdev %s: %w", l.Name, err)
 	}
 
-	f.kernel.rebuilds++
-	f.kernel.handle, err = l.Handle(f.o.Writes)
+	k.rebuilds++
+	k.handle, err = l.Handle(k.conn)
 	return err
 }
 
@@ -205,18 +175,19 @@ func (l *layout) addTo(b *nl.Batch, devices []device) {
 }
 
 // markAllDirty prepares a rebuild. It forgets what was written to the old table, so that writeChanges writes
-// everything again, and locates the nodes on the interfaces in f.host.
-func (f *Forwarder) markAllDirty(now time.Time) {
-	d := newDirty()
-	for _, n := range f.nodes {
-		if f.host.locate(n.address) != n.location {
-			f.locateNode(n)
+// everything again, and locates the nodes on the interfaces that the host has now.
+func (k *kernelTable) markAllDirty(now time.Time) {
+	d, nodes := k.model.dirty, k.model.nodes
+	d.take()
+	for _, n := range nodes.byAddress {
+		if nodes.host.current.locate(n.address) != n.location {
+			nodes.locate(n)
 		}
 		d.newNodes = append(d.newNodes, n)
 	}
-	clear(f.verdicts)
+	clear(nodes.problems)
 
-	for _, c := range f.caches {
+	for _, c := range k.model.caches {
 		c.installed = false
 		c.uncached, c.limited = 0, 0
 		c.learnedEntries = nil
@@ -224,7 +195,7 @@ func (f *Forwarder) markAllDirty(now time.Time) {
 		c.scanBy(now)
 		d.caches[c] = struct{}{}
 		for _, g := range c.groups {
-			f.locateGroup(g)
+			k.model.locateGroup(g)
 		}
 		for _, p := range c.profiles {
 			p.installed = false
@@ -232,46 +203,44 @@ func (f *Forwarder) markAllDirty(now time.Time) {
 		}
 	}
 
-	for _, front := range f.frontends {
+	for _, front := range k.model.frontends {
 		front.installed = 0
 		front.countedFor = ""
 		d.frontends[front] = struct{}{}
 	}
-	f.kernel.dirty = d
-	clear(f.kernel.unsettled)
+	clear(k.model.unsettled)
 }
 
 // writeChanges adds everything that has changed since the last write to an nftables transaction: the tenants'
 // flow caches, the Nodes, the profiles (slot tables that frontends share) and the frontends. Caches are
 // created first and deleted last, because map elements refer to their chains. It records the objects as
 // written, so the table must be rebuilt if the commit fails.
-func (f *Forwarder) writeChanges(t *transaction, now time.Time) {
-	d := f.kernel.dirty
-	f.kernel.dirty = newDirty()
+func (k *kernelTable) writeChanges(t *transaction, now time.Time) {
+	d := k.model.dirty.take()
 
 	var unused []*cache
 	for c := range d.caches {
 		switch isUsed := len(c.profiles) > 0; {
 		case isUsed && !c.installed:
-			f.layout.addCache(t, c)
+			k.layout.addCache(t, c)
 		case !isUsed && c.installed:
-			f.layout.unlinkCache(t, c)
+			k.layout.unlinkCache(t, c)
 			unused = append(unused, c)
 		}
 	}
 
-	f.layout.writeNodes(t, d.newNodes, d.oldNodes)
+	k.layout.writeNodes(t, d.newNodes, d.oldNodes)
 	for p := range d.profiles {
-		f.writeProfile(t, p, now)
+		k.writeProfile(t, p, now)
 	}
 	for front := range d.frontends {
-		f.layout.writeFrontend(t, front)
-		f.layout.writeCounters(t, front)
+		k.layout.writeFrontend(t, front)
+		k.layout.writeCounters(t, front)
 	}
-	t.writeElements(f.layout.Table)
+	t.writeElements(k.layout.Table)
 
 	for _, c := range unused {
-		f.layout.deleteCache(t, c)
+		k.layout.deleteCache(t, c)
 	}
 }
 
@@ -341,7 +310,7 @@ func (l *layout) writeFrontend(t *transaction, front *frontend) {
 // writeProfile recomputes a profile's slots, and writes those that have changed. It also adds the source
 // ranges of a new profile, and deletes the ranges and slots of an unused one. A profile with pending slots is
 // recorded as unsettled, so that maintain writes it again.
-func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
+func (k *kernelTable) writeProfile(t *transaction, p *profile, now time.Time) {
 	isUsed := len(p.frontends) > 0
 	switch {
 	case isUsed && !p.installed:
@@ -361,7 +330,7 @@ func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
 	previous := p.want
 	p.want = [slotCount]mark{}
 	if isUsed {
-		f.chooseNodes(p)
+		k.model.chooseNodes(p)
 	}
 	if p.installed && p.want != previous {
 		p.cache.scanBy(now)
@@ -369,12 +338,12 @@ func (f *Forwarder) writeProfile(t *transaction, p *profile, now time.Time) {
 	p.installed = isUsed
 
 	for slot := range slotCount {
-		f.layout.writeSlot(t, p, slot, now)
+		k.layout.writeSlot(t, p, slot, now)
 	}
 	if len(p.pending) > 0 {
-		f.kernel.unsettled[p] = struct{}{}
+		k.model.unsettled[p] = struct{}{}
 	} else {
-		delete(f.kernel.unsettled, p)
+		delete(k.model.unsettled, p)
 	}
 }
 
@@ -437,12 +406,12 @@ type savedFlow struct {
 // saveFlows reads the cached flows before a rebuild replaces the table, so that restoreFlows can keep open
 // connections on their nodes. It returns target addresses instead of marks, because another process may have
 // written the table.
-func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
+func (k *kernelTable) saveFlows() (flows []savedFlow, err error) {
 	read := func(s *nft.Set, visit func(nft.Element)) {
-		err = errors.Join(err, nl.IgnoreInterrupted(f.layout.Elements(f.o.Writes, s, visit)))
+		err = errors.Join(err, nl.IgnoreInterrupted(k.layout.Elements(k.conn, s, visit)))
 	}
 
-	for _, family := range f.layout.families() {
+	for _, family := range k.layout.families() {
 		addresses := map[mark]netip.Addr{}
 		read(family.nodes, func(e nft.Element) { addresses[decodeMark(e.Key)], _ = netip.AddrFromSlice(e.Value) })
 
@@ -464,7 +433,7 @@ func (f *Forwarder) saveFlows() (flows []savedFlow, err error) {
 
 // restoreFlows adds the flows from saveFlows to the new table. It skips a flow that has expired, that does
 // not fit its set, or whose socket is no longer a frontend of the same tenant.
-func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Time) {
+func (k *kernelTable) restoreFlows(t *transaction, flows []savedFlow, now time.Time) {
 	type entry struct {
 		set *nft.Set
 		key flowKey
@@ -472,7 +441,7 @@ func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Tim
 	restored := map[entry]bool{}
 
 	for _, flow := range flows {
-		front := f.frontends[flow.key.socket]
+		front := k.model.frontends[flow.key.socket]
 		if front == nil || front.ID.Tenant != flow.tenant || flow.expires <= 0 {
 			continue
 		}
@@ -490,7 +459,7 @@ func (f *Forwarder) restoreFlows(t *transaction, flows []savedFlow, now time.Tim
 		}
 
 		restored[entry{set, flow.key}] = true
-		n := f.ensureNode(flow.target, now)
+		n := k.model.nodes.ensure(flow.target, now)
 		t.add(set, nft.Element{Key: flow.key.bytes(), Value: n.mark.bytes(), Expires: flow.expires})
 	}
 }

@@ -31,7 +31,7 @@ func TestSlotOfMatchesKernel(t *testing.T) {
 
 			for range 5 {
 				key := b.send(netip.MustParseAddr(address), 1)
-				p := b.frontends[key.socket].profile
+				p := b.model.frontends[key.socket].profile
 				got := decodeMark([]byte(b.read(p.cache.flows)[string(key.bytes())]))
 				if want := p.slots[slotOf(hash, key.client)]; got != want {
 					t.Errorf("%s hash of %s: the kernel chose node %d, want %d", hash, key.client, got, want)
@@ -65,9 +65,9 @@ func TestRebuildKeepsFlowsOnlyForTheirTenant(t *testing.T) {
 	key := b.send(vip, 1)
 
 	for want, tenant := range []lb.TenantID{"shop", "bank"} {
-		b.kernel.stale = true
+		b.model.dirty.table = true
 		b.apply(configFor(tenant, vip, nodeAddress(4)), epoch)
-		if got := len(b.read(b.frontends[key.socket].profile.cache.flows)); got != 1-want {
+		if got := len(b.read(b.model.frontends[key.socket].profile.cache.flows)); got != 1-want {
 			t.Errorf("%s has %d flows, want %d", tenant, got, 1-want)
 		}
 	}
@@ -98,15 +98,15 @@ func TestOutdatedTableCannotBypassSourceRanges(t *testing.T) {
 	restricted.Tenants["shop"].Frontends[0].Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 	b.apply(open, epoch)
 
-	b.sockets.close()
-	b.sockets = nil
-	b.o.InNamespace = func(func() error) error { return errors.New("no sockets") }
-	b.kernel.stale = true
+	b.host.sockets.close()
+	b.host.sockets = nil
+	b.host.inNamespace = func(func() error) error { return errors.New("no sockets") }
+	b.model.dirty.table = true
 	problems := b.Apply(open, restricted, lb.Diff(open, restricted))
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	handle, err := b.layout.Handle(b.o.Writes)
+	handle, err := b.layout.Handle(b.table.conn)
 	b.check(err)
 	if handle != 0 || len(problems) != 1 {
 		t.Errorf("got table %d and problems %v, want no table and one problem", handle, problems)
@@ -118,12 +118,12 @@ func TestNewHostAddressNeedsNoRebuild(t *testing.T) {
 	b.apply(configFor("shop", vip, nodeAddress(3)), epoch)
 
 	b.proxy.Address("eth0", "10.0.0.3/32")
-	b.refreshHost(b.sockets)
-	if b.kernel.rebuilds != 1 {
+	b.prober.refreshHost(b.host.sockets)
+	if b.table.rebuilds != 1 {
 		t.Error("the table was rebuilt")
 	}
 	socket := lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}
-	if !b.LocalNode(socket).IsValid() || b.frontends[socket].profile.want[0]&markLocal == 0 {
+	if !b.LocalNode(socket).IsValid() || b.model.frontends[socket].profile.want[0]&markLocal == 0 {
 		t.Error("the node is not local")
 	}
 	if s := b.layout.v4.nodes; !maps.Equal(b.read(s), b.wantedSets()[s]) {
@@ -169,11 +169,11 @@ func randomConfig(r *rand.Rand) *lb.Config {
 func (b *testbed) wantedSets() map[*nft.Set]map[string]string {
 	l, v4 := b.layout, b.layout.v4
 	sets := map[*nft.Set]map[string]string{l.slots: {}, l.pending: {}, v4.frontends: {}, v4.counters[portcount.Accepted]: {}, v4.sources: {}, v4.nodes: {}, v4.caches: {}}
-	for _, n := range b.nodes {
+	for _, n := range b.model.nodes.byAddress {
 		sets[v4.nodes][string(n.mark.bytes())] = string(n.address.AsSlice())
 	}
 
-	for socket, front := range b.frontends {
+	for socket, front := range b.model.frontends {
 		p := front.profile
 		sets[v4.frontends][string(nft.SocketKey(socket))] = string(p.mark.bytes())
 		sets[v4.counters[portcount.Accepted]][string(nft.SocketKey(socket))] = ""
@@ -199,29 +199,29 @@ func TestKernelFollowsRandomConfigurations(t *testing.T) {
 	now := epoch
 	for step := range 80 {
 		now = now.Add(pick(r, time.Second, settleDelay, 2*nodeRetention))
-		hadTable, rebuilds := b.kernel.handle != 0, b.kernel.rebuilds
+		hadTable, rebuilds := b.table.handle != 0, b.table.rebuilds
 		config := randomConfig(r)
 		b.apply(config, now)
 		if r.IntN(2) == 0 {
-			b.maintain(now)
-			b.updateProbes(nil, nil, now)
-			for _, c := range b.caches {
-				b.scan(c, now)
+			b.scanner.maintain(now)
+			b.prober.updateProbes(nil, nil, now)
+			for _, c := range b.model.caches {
+				b.scanner.scan(c, now)
 			}
 		}
-		if hadTable && b.kernel.rebuilds != rebuilds {
+		if hadTable && b.table.rebuilds != rebuilds {
 			t.Fatalf("step %d: the table was rebuilt", step)
 		}
 
 		for _, s := range config.Tenants {
 			for _, want := range s.Frontends {
-				front := b.frontends[want.ID.Socket()]
+				front := b.model.frontends[want.ID.Socket()]
 				if isServed := front != nil && front.closed == nil && front.Equal(want); isServed != (want.Forwarding == lb.ForwardDirect) {
 					t.Fatalf("step %d: got %+v for %+v", step, front, want)
 				}
 			}
 		}
-		if b.kernel.handle == 0 {
+		if b.table.handle == 0 {
 			continue
 		}
 		for s, want := range b.wantedSets() {

@@ -24,6 +24,74 @@ const (
 	counterUncached = "uncached"
 )
 
+// model is the desired state of direct forwarding. It does not write to the kernel, but records in dirty what
+// kernelTable must write.
+type model struct {
+	layout *layout
+	nodes  *nodeSet
+	dirty  *dirty
+
+	// config is nil before the first Apply.
+	config    *lb.Config
+	frontends map[lb.Socket]*frontend
+	byPool    index[dataplane.PoolRef, *frontend]
+	byTarget  index[netip.Addr, *group]
+	caches    map[cacheKey]*cache
+	cacheIDs  idPool
+	// unserved holds the frontends for which no ID was left, and probed those with lb.ForwardProbeDirect.
+	unserved, probed map[lb.FrontendID]*lb.Frontend
+	// draining holds the caches that may have a drain to report.
+	draining map[*cache]struct{}
+	// unsettled holds the profiles that have pending slots.
+	unsettled map[*profile]struct{}
+	// delegationChanges holds the sockets for which the result of LocalNode may have changed.
+	delegationChanges []lb.Socket
+}
+
+func newModel(l *layout, h *hostReader) *model {
+	d := &dirty{}
+	m := &model{layout: l, dirty: d, nodes: &nodeSet{host: h, dirty: d, wakeProber: make(chan struct{}, 1)}}
+	m.reset()
+	return m
+}
+
+// reset empties the model, and requests a rebuild of the table.
+func (m *model) reset() {
+	m.config = nil
+	m.frontends = map[lb.Socket]*frontend{}
+	m.byPool = index[dataplane.PoolRef, *frontend]{}
+	m.byTarget = index[netip.Addr, *group]{}
+	m.caches = map[cacheKey]*cache{}
+	m.cacheIDs = idPool{limit: cacheIDs}
+	m.unserved = map[lb.FrontendID]*lb.Frontend{}
+	m.probed = map[lb.FrontendID]*lb.Frontend{}
+	m.draining = map[*cache]struct{}{}
+	m.unsettled = map[*profile]struct{}{}
+
+	m.nodes.reset()
+	m.dirty.take()
+	m.dirty.table = true
+}
+
+func (m *model) isInUse() bool { return len(m.caches)+len(m.probed)+len(m.unserved) > 0 }
+
+// dirty holds what the next transaction must write.
+type dirty struct {
+	// table is true if the whole table must be rebuilt.
+	table              bool
+	caches             map[*cache]struct{}
+	profiles           map[*profile]struct{}
+	frontends          map[*frontend]struct{}
+	newNodes, oldNodes []*node
+}
+
+// take returns the dirty objects, and forgets them. It does not change d.table.
+func (d *dirty) take() dirty {
+	taken := *d
+	*d = dirty{table: d.table, caches: map[*cache]struct{}{}, profiles: map[*profile]struct{}{}, frontends: map[*frontend]struct{}{}}
+	return taken
+}
+
 type cacheKey struct {
 	tenant lb.TenantID
 	family *family
@@ -189,16 +257,6 @@ func (f *frontend) localNode() netip.Addr {
 		return netip.Addr{}
 	}
 	return f.profile.group.localTarget
-}
-
-// node is a target address.
-type node struct {
-	address netip.Addr
-	mark    mark
-	location
-	// usedAt is when a group or a flow last referred to the node.
-	usedAt time.Time
-	probe  probeState
 }
 
 // idPool allocates numbers from 1 to limit-1. It reuses a number as late as possible.

@@ -36,17 +36,17 @@ func nodeAddress(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(
 // newOffline returns a Forwarder that cannot reach the kernel.
 func newOffline() *Forwarder {
 	f := New(Options{Logger: slog.New(slog.DiscardHandler), InNamespace: func(func() error) error { return errors.New("offline") }})
-	f.host = &host{devices: []device{{index: 2, subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/16")}}}}
+	f.host.current = &host{devices: []device{{index: 2, subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/16")}}}}
 	return f
 }
 
-func (f *Forwarder) planConfig(next *lb.Config, now time.Time) {
-	changes := lb.Diff(f.config, next)
-	f.config = next
-	f.plan(&changes, now)
+func (m *model) planConfig(next *lb.Config, now time.Time) {
+	changes := lb.Diff(m.config, next)
+	m.config = next
+	m.plan(&changes, now)
 }
 
-func onlyCache(f *Forwarder) *cache { return f.caches[cacheKey{"shop", f.layout.v4}] }
+func onlyCache(f *Forwarder) *cache { return f.model.caches[cacheKey{"shop", f.layout.v4}] }
 
 func TestLocateFindsNarrowestSubnet(t *testing.T) {
 	wide, narrow, pair := netip.MustParsePrefix("10.0.0.1/16"), netip.MustParsePrefix("10.0.1.1/24"), netip.MustParsePrefix("10.1.0.0/31")
@@ -154,11 +154,11 @@ func TestSlotIsPendingBeforeItMoves(t *testing.T) {
 
 func TestCheckFlowEndsFlowsThatLostTheirTarget(t *testing.T) {
 	f := newOffline()
-	f.planConfig(configFor("shop", vip, nodeAddress(2), nodeAddress(3)), epoch)
-	f.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
-	c, front := onlyCache(f), f.frontends[lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}]
+	f.model.planConfig(configFor("shop", vip, nodeAddress(2), nodeAddress(3)), epoch)
+	f.model.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
+	c, front := onlyCache(f), f.model.frontends[lb.Socket{Address: vip, Protocol: lb.UDP, Port: 53}]
 	keeps := func(c *cache, node int) bool {
-		_, keep := f.checkFlow(c, front, f.nodes[nodeAddress(node)], epoch)
+		_, keep := f.model.checkFlow(c, front, f.model.nodes.byAddress[nodeAddress(node)], epoch)
 		return keep
 	}
 
@@ -168,7 +168,7 @@ func TestCheckFlowEndsFlowsThatLostTheirTarget(t *testing.T) {
 	if keeps(c, 3) || keeps(c, 4) || keeps(&cache{}, 2) {
 		t.Error("a flow to a removed or unknown node, or in another tenant's cache, continues")
 	}
-	f.config.Permissions = map[lb.TenantID]*lb.Permission{"shop": {Suspended: true}}
+	f.model.config.Permissions = map[lb.TenantID]*lb.Permission{"shop": {Suspended: true}}
 	if keeps(c, 2) {
 		t.Error("a flow of a suspended tenant continues")
 	}
@@ -177,12 +177,12 @@ func TestCheckFlowEndsFlowsThatLostTheirTarget(t *testing.T) {
 func TestGroupForgetsTargetsThatChangeConstantly(t *testing.T) {
 	f := newOffline()
 	for i := range 10 * maxIdleDrains {
-		f.planConfig(configFor("shop", vip, nodeAddress(2+i)), epoch)
+		f.model.planConfig(configFor("shop", vip, nodeAddress(2+i)), epoch)
 	}
 
 	c := onlyCache(f)
 	for range requiredEmptyScans {
-		f.recordDrains(c, nil, epoch.Add(settleDelay))
+		f.scanner.recordDrains(c, nil, epoch.Add(settleDelay))
 	}
 	if got := len(c.groups["nodes"].drains); got != maxIdleDrains+1 {
 		t.Errorf("the group has %d drains, want %d", got, maxIdleDrains+1)
@@ -191,12 +191,12 @@ func TestGroupForgetsTargetsThatChangeConstantly(t *testing.T) {
 
 func TestModelSurvivesFailedRebuilds(t *testing.T) {
 	f := newOffline()
-	f.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
+	f.model.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
 
 	probed := configFor("shop", vip, nodeAddress(2))
 	probed.Tenants["shop"].Frontends[0].Forwarding = lb.ForwardProbeDirect
 	for _, config := range []*lb.Config{probed, configFor("shop", vip, nodeAddress(2))} {
-		f.planConfig(config, epoch)
+		f.model.planConfig(config, epoch)
 		if f.sync(epoch) == nil {
 			t.Fatal("the rebuild succeeded")
 		}
@@ -208,15 +208,15 @@ func TestModelSurvivesFailedRebuilds(t *testing.T) {
 
 func TestRemovedCacheWithdrawsDisplacedFlows(t *testing.T) {
 	f := newOffline()
-	f.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
-	f.recordDisplaced(onlyCache(f), []dataplane.Flow{{Target: nodeAddress(2)}})
+	f.model.planConfig(configFor("shop", vip, nodeAddress(2)), epoch)
+	f.peers.recordDisplaced(onlyCache(f), []dataplane.Flow{{Target: nodeAddress(2)}})
 	if flows := f.DisplacedFlows(); len(flows) != 1 {
 		t.Fatalf("got flows %v, want one", flows)
 	}
 
 	probed := configFor("shop", vip, nodeAddress(2))
 	probed.Tenants["shop"].Frontends[0].Forwarding = lb.ForwardProbeDirect
-	f.planConfig(probed, epoch)
+	f.model.planConfig(probed, epoch)
 	f.syncInBackground(epoch)
 	if flows := f.DisplacedFlows(); len(flows) > 0 {
 		t.Errorf("got flows %v", flows)
@@ -228,14 +228,14 @@ func TestHealthChangeReplansOnlyProfilesOfTarget(t *testing.T) {
 	config := configFor("shop", vip, nodeAddress(2))
 	config.Tenants["shop"].Pools["dns"].Check = check
 	f := newOffline()
-	f.planConfig(config, epoch)
+	f.model.planConfig(config, epoch)
 
 	for want, node := range []int{3, 2} {
-		f.kernel.dirty = newDirty()
+		f.model.dirty.take()
 		next := *config
 		next.Health = lb.HealthWithUnhealthy([]lb.Probe{{Check: check, Address: nodeAddress(node)}})
-		f.planConfig(&next, epoch)
-		if got := len(f.kernel.dirty.profiles); got != want {
+		f.model.planConfig(&next, epoch)
+		if got := len(f.model.dirty.profiles); got != want {
 			t.Errorf("node %d: %d profiles are replanned, want %d", node, got, want)
 		}
 	}
@@ -244,8 +244,8 @@ func TestHealthChangeReplansOnlyProfilesOfTarget(t *testing.T) {
 func TestSourceRangesEndFlowsOfMovedFrontend(t *testing.T) {
 	f := newOffline()
 	config := configFor("shop", vip, nodeAddress(2))
-	f.planConfig(config, epoch)
-	f.planConfig(&lb.Config{}, epoch)
+	f.model.planConfig(config, epoch)
+	f.model.planConfig(&lb.Config{}, epoch)
 
 	successor := *config.Tenants["shop"].Frontends[0]
 	successor.Sources = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
@@ -253,10 +253,10 @@ func TestSourceRangesEndFlowsOfMovedFrontend(t *testing.T) {
 
 	c := onlyCache(f)
 	from := func(client string) entry {
-		return entry{c.flows, flowKey{successor.ID.Socket(), netip.MustParseAddrPort(client)}, f.nodes[nodeAddress(2)].mark}
+		return entry{c.flows, flowKey{successor.ID.Socket(), netip.MustParseAddrPort(client)}, f.model.nodes.byAddress[nodeAddress(2)].mark}
 	}
 	allowed, denied := from("192.0.2.1:1"), from("203.0.113.1:1")
-	if ended := f.evaluate(c, []entry{allowed, denied}, epoch); len(ended) != 1 || ended[0] != denied {
+	if ended := f.scanner.evaluate(c, []entry{allowed, denied}, epoch); len(ended) != 1 || ended[0] != denied {
 		t.Errorf("ended the flows %v, want only %v", ended, denied)
 	}
 }

@@ -1,7 +1,6 @@
 package direct
 
 import (
-	"net/netip"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -17,18 +16,18 @@ var _ dataplane.TargetMonitor = (*Forwarder)(nil)
 // that may pass their health check, but at which direct forwarding fails: those on another subnet, those that
 // ignore the probe, and those that answer ARP for load balancer addresses.
 func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFault, error) {
-	if !f.hasTable() {
+	if !f.tableState().exists {
 		return nil, nil
 	}
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	faults := map[dataplane.PoolRef][]dataplane.TargetFault{}
-	for _, c := range f.caches {
+	for _, c := range f.model.caches {
 		for _, g := range c.groups {
-			ofGroup := f.groupFaults(g)
+			ofGroup := f.model.nodes.groupFaults(g)
 			for p := range g.profiles {
-				ofProfile := f.healthyOnly(p, ofGroup)
+				ofProfile := f.model.healthyOnly(p, ofGroup)
 				if len(ofProfile) == 0 {
 					continue
 				}
@@ -43,39 +42,15 @@ func (f *Forwarder) TargetFaults() (map[dataplane.PoolRef][]dataplane.TargetFaul
 
 // Handshakes implements dataplane.HandshakeCounter.
 func (f *Forwarder) Handshakes() (map[lb.Socket]dataplane.Outcomes, error) {
-	return f.layout.handshakes.Read(f.o.Reads)
-}
-
-func (f *Forwarder) hasTable() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.kernel.handle != 0
-}
-
-// groupFaults returns the serving targets of a group for which direct forwarding has a problem, with the
-// causes.
-func (f *Forwarder) groupFaults(g *group) []dataplane.TargetFault {
-	failing := f.failingNodes(g)
-	causes := map[netip.Addr]string{}
-	for address := range g.serving {
-		switch n := f.nodes[address]; {
-		case !n.isReachable():
-			causes[address] = causeOtherSubnet
-		case failing[address]:
-			causes[address] = causeNoAnswer
-		case n.probe.claimsAddresses:
-			causes[address] = causeClaimsAddresses
-		}
-	}
-	return sortedFaults(causes)
+	return f.layout.handshakes.Read(f.reads)
 }
 
 // healthyOnly omits the faults of targets that fail the profile's health check, such as nodes without a Pod
 // of a Local Service, because they get no clients anyway. A node that answers ARP requests for load balancer
 // addresses attracts traffic regardless of its health, so that fault is kept.
-func (f *Forwarder) healthyOnly(p *profile, all []dataplane.TargetFault) (faults []dataplane.TargetFault) {
+func (m *model) healthyOnly(p *profile, all []dataplane.TargetFault) (faults []dataplane.TargetFault) {
 	for _, fault := range all {
-		if fault.Cause == causeClaimsAddresses || f.config.Health.Status(p.key.Check, fault.Address) != lb.Unhealthy {
+		if fault.Cause == causeClaimsAddresses || m.config.Health.Status(p.key.Check, fault.Address) != lb.Unhealthy {
 			faults = append(faults, fault)
 		}
 	}
@@ -84,14 +59,14 @@ func (f *Forwarder) healthyOnly(p *profile, all []dataplane.TargetFault) (faults
 
 // readCounters adds the kernel's counters to each tenant's totals. If a cache has counted uncached packets
 // since the last call, it marks the cache as overflowed and incomplete, and schedules a scan.
-func (f *Forwarder) readCounters(now time.Time) {
-	counters, err := f.layout.Counters(f.o.Writes)
+func (k *kernelTable) readCounters(now time.Time) {
+	counters, err := k.layout.Counters(k.conn)
 	if err != nil {
 		return // The next attempt follows shortly.
 	}
 
-	f.denied = counters[counterDenied]
-	for _, c := range f.caches {
+	k.denied = counters[counterDenied]
+	for _, c := range k.model.caches {
 		limited, uncached := counters[c.name(counterLimited)], counters[c.name(counterUncached)]
 		c.totals.Limited += limited - min(c.limited, limited)
 		c.totals.Uncached += uncached - min(c.uncached, uncached)
@@ -118,13 +93,13 @@ func (f *Forwarder) Counts() (tenants map[lb.TenantID]TenantCounts, denied uint6
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	tenants = map[lb.TenantID]TenantCounts{}
-	for _, c := range f.caches {
+	for _, c := range f.model.caches {
 		sum := tenants[c.tenant]
 		sum.Limited += c.totals.Limited
 		sum.Uncached += c.totals.Uncached
 		tenants[c.tenant] = sum
 	}
-	return tenants, f.denied
+	return tenants, f.table.denied
 }
 
 // Connections returns the number of flows that each directly forwarded socket has accepted so far, for the
@@ -137,7 +112,7 @@ func (f *Forwarder) Connections() (map[lb.Socket]uint64, error) {
 
 	counts := map[lb.Socket]uint64{}
 	for _, family := range f.layout.families() {
-		err := f.layout.Elements(f.o.Reads, family.counters[portcount.Accepted], func(e nft.Element) {
+		err := f.layout.Elements(f.reads, family.counters[portcount.Accepted], func(e nft.Element) {
 			counts[family.decodeSocket(e.Key)] = e.Packets
 		})
 		if err != nil {

@@ -73,7 +73,7 @@ func TestNoisyNeighbor(t *testing.T) {
 			for port := range uint16(flows) {
 				sender.send(netip.AddrPortFrom(client, 1+port), vip, 0, false)
 			}
-			b.check(b.layout.Elements(b.o.Reads, c.flows, func(e nft.Element) {
+			b.check(b.layout.Elements(b.reads, c.flows, func(e nft.Element) {
 				if c.family.decodeFlowKey(e.Key).client.Addr() == client {
 					n++
 				}
@@ -85,13 +85,13 @@ func TestNoisyNeighbor(t *testing.T) {
 		if held, control := cached(noisy, 2*size), cached(quiet, 10); held != size-1 || control != 0 {
 			t.Fatalf("before a scan, the clients have %d and %d cached flows", held, control)
 		}
-		b.maintain(time.Now())
-		b.scan(c, time.Now())
+		b.scanner.maintain(time.Now())
+		b.scanner.scan(c, time.Now())
 		if held, got := cached(noisy, 2*size), cached(quiet, 10); held != (size-1)*4/5 || got != 10 {
 			t.Errorf("after a scan, the clients have %d and %d cached flows", held, got)
 		}
 
-		_, err := b.shareCache(c, nil, time.Now())
+		_, err := b.scanner.shareCache(c, nil, time.Now())
 		b.check(err)
 		if got := b.read(c.heavy); len(got) > 0 {
 			t.Errorf("%d clients without flows are still heavy", len(got))

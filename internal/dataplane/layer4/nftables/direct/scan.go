@@ -29,33 +29,42 @@ const (
 	maxIdleDrains = 64
 )
 
-// runScanner runs the background work of direct forwarding until the Forwarder is closed. It calls maintain,
+// scanner reads the cached flows from the kernel, and does the periodic upkeep of the table.
+type scanner struct {
+	worker
+
+	table *kernelTable
+	peers *flowSharer
+	wake  chan struct{}
+}
+
+// run runs the background work of direct forwarding until done is closed. It calls maintain,
 // and reads the tenants' cached flows from the kernel when they are due, to count drains, find displaced flows
 // and end forbidden ones. Reading a large cache is slow, so each scan is followed by a proportional pause for
 // that cache.
-func (f *Forwarder) runScanner() {
+func (s *scanner) run(done <-chan struct{}) {
 	var maintained time.Time
 	pausedUntil := map[*cache]time.Time{}
 
 	for {
 		if time.Since(maintained) >= maintenanceInterval {
 			maintained = time.Now()
-			f.maintain(maintained)
+			s.maintain(maintained)
 		}
 
 		maps.DeleteFunc(pausedUntil, func(_ *cache, until time.Time) bool { return time.Now().After(until) })
-		due, next := f.dueCaches(pausedUntil)
+		due, next := s.dueCaches(pausedUntil)
 		for _, c := range due {
 			began := time.Now()
-			f.scan(c, began)
+			s.scan(c, began)
 			pausedUntil[c] = time.Now().Add(scanPauseFactor * time.Since(began))
 		}
 
 		select {
-		case <-f.done:
+		case <-done:
 			return
 		case <-next:
-		case <-f.wakeScanner:
+		case <-s.wake:
 			time.Sleep(scanDelay)
 		}
 	}
@@ -63,16 +72,16 @@ func (f *Forwarder) runScanner() {
 
 // dueCaches returns the caches to scan now, and a channel that fires when to look again. The channel is nil if
 // nothing is forwarded directly.
-func (f *Forwarder) dueCaches(paused map[*cache]time.Time) (due []*cache, next <-chan time.Time) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.isInUse() && f.kernel.err == nil {
+func (s *scanner) dueCaches(paused map[*cache]time.Time) (due []*cache, next <-chan time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.model.isInUse() && s.table.err == nil {
 		return nil, nil
 	}
 
 	wait := maintenanceInterval
-	for _, c := range f.caches {
-		if c.scanAt.IsZero() || f.kernel.stale {
+	for _, c := range s.model.caches {
+		if c.scanAt.IsZero() || s.model.dirty.table {
 			continue
 		}
 		wait = drainScanInterval
@@ -86,35 +95,26 @@ func (f *Forwarder) dueCaches(paused map[*cache]time.Time) (due []*cache, next <
 // maintain does the periodic upkeep of the table for direct forwarding. It restores the table if another
 // program deleted it, and notices full flow caches. It also completes the switch of slots to their new Nodes,
 // which is delayed so that handshakes in progress can finish (see writeSlot).
-func (f *Forwarder) maintain(now time.Time) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.config == nil {
+func (s *scanner) maintain(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.model.config == nil {
 		return
 	}
 
-	if f.kernel.handle != 0 && !f.kernel.stale {
-		if handle, err := f.layout.Handle(f.o.Writes); err == nil && handle != f.kernel.handle {
-			f.o.Logger.Warn("nftables table was deleted by another program; recreating it", "table", f.layout.Name)
-			f.kernel.stale = true
+	if s.table.handle != 0 && !s.model.dirty.table {
+		if handle, err := s.layout.Handle(s.table.conn); err == nil && handle != s.table.handle {
+			s.log.Warn("nftables table was deleted by another program; recreating it", "table", s.layout.Name)
+			s.model.dirty.table = true
 		}
-		f.readCounters(now)
+		s.table.readCounters(now)
 	}
 
-	for p := range f.kernel.unsettled {
-		f.kernel.dirty.profiles[p] = struct{}{}
+	for p := range s.model.unsettled {
+		s.model.dirty.profiles[p] = struct{}{}
 		p.cache.scanBy(now.Add(drainScanInterval))
 	}
-	f.syncInBackground(now)
-}
-
-// syncInBackground is like sync, and logs only the first of several errors in a row.
-func (f *Forwarder) syncInBackground(now time.Time) {
-	wasFailing := f.kernel.err != nil
-	if err := f.sync(now); err != nil && !wasFailing {
-		f.o.Logger.Error("failed to update the nftables table for direct forwarding", "err", err)
-	}
-	f.publish(now)
+	s.syncInBackground(now)
 }
 
 // entry is a cached flow.
@@ -126,53 +126,53 @@ type entry struct {
 
 // scan reads a cache's flows from the kernel. It counts the flows of drains, finds the displaced ones, and
 // deletes those that must end or that exceed a client's share. Reading a large set is slow, so it does not
-// hold f.mu meanwhile, and discards the result if the cache or the table was replaced.
-func (f *Forwarder) scan(c *cache, began time.Time) {
-	f.mu.Lock()
+// hold s.mu meanwhile, and discards the result if the cache or the table was replaced.
+func (s *scanner) scan(c *cache, began time.Time) {
+	s.mu.Lock()
 	c.scanAt = time.Time{}
-	sets, rebuilds := []*nft.Set{c.flows, c.closing}, f.kernel.rebuilds
-	f.mu.Unlock()
+	sets, rebuilds := []*nft.Set{c.flows, c.closing}, s.table.rebuilds
+	s.mu.Unlock()
 
 	var entries []entry
 	var err error
-	for _, s := range sets {
-		err = errors.Join(err, nl.IgnoreInterrupted(f.layout.Elements(f.o.Reads, s, func(e nft.Element) {
-			entries = append(entries, entry{s, c.family.decodeFlowKey(e.Key), decodeMark(e.Value)})
+	for _, set := range sets {
+		err = errors.Join(err, nl.IgnoreInterrupted(s.layout.Elements(s.reads, set, func(e nft.Element) {
+			entries = append(entries, entry{set, c.family.decodeFlowKey(e.Key), decodeMark(e.Value)})
 		})))
 	}
 
-	f.mu.Lock()
-	if f.caches[c.cacheKey] != c || f.kernel.rebuilds != rebuilds {
-		f.mu.Unlock()
+	s.mu.Lock()
+	if s.model.caches[c.cacheKey] != c || s.table.rebuilds != rebuilds {
+		s.mu.Unlock()
 		return
 	}
 	if err != nil {
-		f.o.Logger.Warn("failed to read the cached flows", "tenant", c.tenant, "err", err)
+		s.log.Warn("failed to read the cached flows", "tenant", c.tenant, "err", err)
 		c.scanBy(began.Add(idleScanInterval))
-		f.mu.Unlock()
+		s.mu.Unlock()
 		return
 	}
-	ended := f.evaluate(c, entries, began)
-	excess, err := f.shareCache(c, entries, began)
+	ended := s.evaluate(c, entries, began)
+	excess, err := s.shareCache(c, entries, began)
 	if err != nil {
-		f.o.Logger.Warn("failed to limit the cached flows of heavy clients", "tenant", c.tenant, "err", err)
+		s.log.Warn("failed to limit the cached flows of heavy clients", "tenant", c.tenant, "err", err)
 	}
-	f.syncInBackground(time.Now())
-	f.mu.Unlock()
+	s.syncInBackground(time.Now())
+	s.mu.Unlock()
 
-	f.deleteEntries(ended)
-	f.deleteEntries(excess)
+	s.deleteEntries(ended)
+	s.deleteEntries(excess)
 }
 
 // evaluate updates the cache's drains and displaced flows, schedules its next scan, and returns the entries
 // to delete.
-func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []entry) {
+func (s *scanner) evaluate(c *cache, entries []entry, now time.Time) (ended []entry) {
 	open := map[*drain]int64{}
 	var displaced []dataplane.Flow
 
 	for _, e := range entries {
-		front, n := f.frontends[e.key.socket], f.byMark[e.node]
-		d, keep := f.checkFlow(c, front, n, now)
+		front, n := s.model.frontends[e.key.socket], s.model.nodes.byMark[e.node]
+		d, keep := s.model.checkFlow(c, front, n, now)
 		if !keep || !front.AllowsClient(e.key.client.Addr()) {
 			ended = append(ended, e)
 			continue
@@ -186,11 +186,11 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 			displaced = append(displaced, dataplane.Flow{Client: e.key.client, Frontend: e.key.socket, Target: n.address})
 		}
 	}
-	f.recordDisplaced(c, displaced)
+	s.peers.recordDisplaced(c, displaced)
 
-	isDraining := f.recordDrains(c, open, now)
-	if err := f.writeLearned(c, now); err != nil {
-		f.o.Logger.Warn("failed to store the flows of other proxies", "tenant", c.tenant, "err", err)
+	isDraining := s.recordDrains(c, open, now)
+	if err := s.peers.writeLearned(c, now); err != nil {
+		s.log.Warn("failed to store the flows of other proxies", "tenant", c.tenant, "err", err)
 	}
 
 	switch {
@@ -207,11 +207,11 @@ func (f *Forwarder) evaluate(c *cache, entries []entry, now time.Time) (ended []
 // its drain has timed out. A UDP flow also ends if its target was removed, or has failed and has no slot left.
 //
 // d is the drain that waits for the flow, if any.
-func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
+func (m *model) checkFlow(c *cache, front *frontend, n *node, now time.Time) (d *drain, keep bool) {
 	if front == nil || n == nil || front.profile.cache != c || !n.isReachable() {
 		return nil, false
 	}
-	permission := f.config.Permissions[c.tenant]
+	permission := m.config.Permissions[c.tenant]
 	if !permission.AllowsFrontend(front.Class, front.closed != nil) {
 		return nil, false
 	}
@@ -219,7 +219,7 @@ func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time)
 		return d, permission.AllowsTarget(n.address) && !d.hasExpired(0, now)
 	}
 
-	if f.config.IsDisconnected(front.Frontend, n.address) {
+	if m.config.IsDisconnected(front.Frontend, n.address) {
 		return nil, false
 	}
 
@@ -227,7 +227,7 @@ func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time)
 	isUDP := front.ID.Protocol == lb.UDP
 	if p.group.serving[n.address] {
 		// A UDP flow would never notice that its target has failed.
-		hasFailed := f.config.Health.Status(p.key.Check, n.address) == lb.Unhealthy || n.probe.result == probeFailed
+		hasFailed := m.config.Health.Status(p.key.Check, n.address) == lb.Unhealthy || n.probe.result == probeFailed
 		return nil, !isUDP || !hasFailed || slices.Contains(p.want[:], n.mark)
 	}
 
@@ -240,10 +240,10 @@ func (f *Forwarder) checkFlow(c *cache, front *frontend, n *node, now time.Time)
 
 // recordDrains stores the flow counts of a scan, and deletes what has drained. It reports whether a drain is
 // still in progress.
-func (f *Forwarder) recordDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
-	isDraining = f.recordFrontendDrains(c, open, now)
+func (s *scanner) recordDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
+	isDraining = s.recordFrontendDrains(c, open, now)
 	for _, g := range c.groups {
-		if f.recordTargetDrains(g, open, now) {
+		if s.recordTargetDrains(g, open, now) {
 			isDraining = true
 		}
 	}
@@ -253,7 +253,7 @@ func (f *Forwarder) recordDrains(c *cache, open map[*drain]int64, now time.Time)
 // recordFrontendDrains stores how many flows a scan found for each of the cache's removed frontends. Such a
 // frontend stays in the table for its open flows, and is deleted here once it has none. The result is true if
 // any remains.
-func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
+func (s *scanner) recordFrontendDrains(c *cache, open map[*drain]int64, now time.Time) (isDraining bool) {
 	// drain.record ignores an empty scan during settleDelay, because a handshake can still complete. A removed
 	// frontend does not wait for handshakes, because kube-proxy removes its rules too.
 	afterHandshakes := now.Add(settleDelay)
@@ -261,7 +261,7 @@ func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now ti
 	for front := range c.closed {
 		front.closed.record(open[front.closed], afterHandshakes)
 		if front.closed.isEmpty() {
-			f.dropFrontend(front)
+			s.model.dropFrontend(front)
 		} else {
 			isDraining = true
 		}
@@ -272,7 +272,7 @@ func (f *Forwarder) recordFrontendDrains(c *cache, open map[*drain]int64, now ti
 // recordTargetDrains stores how many flows a scan found for each draining or removed target of a group, and
 // forgets the drains that are no longer needed. It reports whether a drain is incomplete, in which case the
 // cache is scanned again soon.
-func (f *Forwarder) recordTargetDrains(g *group, open map[*drain]int64, now time.Time) (isDraining bool) {
+func (s *scanner) recordTargetDrains(g *group, open map[*drain]int64, now time.Time) (isDraining bool) {
 	for address, d := range g.drains {
 		d.record(open[d], now)
 		if !d.isEmpty() {
@@ -281,7 +281,7 @@ func (f *Forwarder) recordTargetDrains(g *group, open map[*drain]int64, now time
 
 		if g.canForgetDrain(d, now) {
 			delete(g.drains, address)
-		} else if n := f.nodes[address]; n != nil {
+		} else if n := s.model.nodes.byAddress[address]; n != nil {
 			n.usedAt = now
 		}
 	}
@@ -314,17 +314,17 @@ func (c *cache) hasRemovedTargets() bool {
 
 // deleteEntries deletes cached flows from the kernel. It does not retry a batch that fails, because the next
 // scan finds the entries that remain.
-func (f *Forwarder) deleteEntries(entries []entry) {
+func (s *scanner) deleteEntries(entries []entry) {
 	for chunk := range slices.Chunk(entries, deletionsPerBatch) {
 		t := newTransaction()
 		for _, e := range chunk {
 			t.delete(e.set, nft.Element{Key: e.key.bytes()})
 		}
-		t.writeElements(f.layout.Table)
+		t.writeElements(s.layout.Table)
 
 		var rejected *nl.BatchError
-		if err := f.o.Reads.Commit(&t.Batch); err != nil && !errors.As(err, &rejected) {
-			f.o.Logger.Warn("failed to delete cached flows", "err", err)
+		if err := s.reads.Commit(&t.Batch); err != nil && !errors.As(err, &rejected) {
+			s.log.Warn("failed to delete cached flows", "err", err)
 			return
 		}
 	}

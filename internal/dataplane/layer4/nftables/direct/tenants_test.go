@@ -53,27 +53,27 @@ func TestTenantCannotUseUpSharedFlows(t *testing.T) {
 
 func TestScanPublishesOnlyChangedFlowsOfItsTenant(t *testing.T) {
 	f := newOffline()
-	f.planConfig(fleetWith(nodeAddress(2)), epoch)
+	f.model.planConfig(fleetWith(nodeAddress(2)), epoch)
 	flows := flowsTo(nodeAddress(2), 3)
-	f.cachesOf("t0")[0].displaced[0] = flowsTo(nodeAddress(100), 5)
+	f.model.cachesOf("t0")[0].displaced[0] = flowsTo(nodeAddress(100), 5)
 
 	for _, wantSignals := range []int{1, 0} {
-		f.recordDisplaced(onlyCache(f), flows)
-		if got := len(f.DisplacedFlows()); got != len(flows) || len(f.displacedChanged) != wantSignals {
-			t.Fatalf("got %d flows and %d signals, want %d and %d", got, len(f.displacedChanged), len(flows), wantSignals)
+		f.peers.recordDisplaced(onlyCache(f), flows)
+		if got := len(f.DisplacedFlows()); got != len(flows) || len(f.peers.changed) != wantSignals {
+			t.Fatalf("got %d flows and %d signals, want %d and %d", got, len(f.peers.changed), len(flows), wantSignals)
 		}
-		f.displacedChanged = make(chan struct{}, 1)
+		f.peers.changed = make(chan struct{}, 1)
 	}
 }
 
 func TestObservationReadsOnlyCachesWithDrains(t *testing.T) {
 	f := newOffline()
-	f.planConfig(fleetWith(nodeAddress(2), nodeAddress(3)), epoch)
-	f.planConfig(fleetWith(nodeAddress(2)), epoch)
+	f.model.planConfig(fleetWith(nodeAddress(2), nodeAddress(3)), epoch)
+	f.model.planConfig(fleetWith(nodeAddress(2)), epoch)
 	f.publish(epoch)
 
-	if draining := f.Observe().Draining; len(f.draining) != 1 || len(draining["shop"]) != 1 {
-		t.Errorf("%d caches are read and the drains are %v, want one of each", len(f.draining), draining)
+	if draining := f.Observe().Draining; len(f.model.draining) != 1 || len(draining["shop"]) != 1 {
+		t.Errorf("%d caches are read and the drains are %v, want one of each", len(f.model.draining), draining)
 	}
 }
 
@@ -81,18 +81,18 @@ func TestNewNodeIsProbedWithoutReadingOthers(t *testing.T) {
 	f := newOffline()
 	answerAll := func(now time.Time) (due []node, wait time.Duration) {
 		answeredAt := map[uint16]time.Time{}
-		for _, n := range f.nodes {
+		for _, n := range f.model.nodes.byAddress {
 			answeredAt[n.probePort()] = now
 		}
-		return f.updateProbes(answeredAt, map[neighbor]net.HardwareAddr{}, now)
+		return f.prober.updateProbes(answeredAt, map[neighbor]net.HardwareAddr{}, now)
 	}
-	f.planConfig(fleetWith(nodeAddress(2)), epoch)
+	f.model.planConfig(fleetWith(nodeAddress(2)), epoch)
 	answerAll(epoch)
 	answerAll(epoch.Add(undecidedProbeInterval))
 
 	now := epoch.Add(time.Second)
-	f.planConfig(fleetWith(nodeAddress(2), nodeAddress(3)), now)
-	if got := slices.Collect(maps.Keys(f.nodesOfRound(now))); len(got) != 1 || got[0].address != nodeAddress(3) {
+	f.model.planConfig(fleetWith(nodeAddress(2), nodeAddress(3)), now)
+	if got := slices.Collect(maps.Keys(f.prober.nodesOfRound(now))); len(got) != 1 || got[0].address != nodeAddress(3) {
 		t.Fatalf("the round has %d nodes, want only the new one", len(got))
 	}
 	if due, wait := answerAll(now); len(due) != 1 || wait != undecidedProbeInterval {
@@ -104,7 +104,7 @@ func TestNewNodeIsProbedWithoutReadingOthers(t *testing.T) {
 	if next := now.Add(wait); !next.Equal(epoch.Add(probeInterval)) {
 		t.Errorf("the complete round has moved to %s", next.Sub(epoch))
 	}
-	if due, _ := answerAll(now.Add(wait)); len(due) != len(f.nodes) {
-		t.Errorf("the complete round probes %d of %d nodes", len(due), len(f.nodes))
+	if due, _ := answerAll(now.Add(wait)); len(due) != len(f.model.nodes.byAddress) {
+		t.Errorf("the complete round probes %d of %d nodes", len(due), len(f.model.nodes.byAddress))
 	}
 }

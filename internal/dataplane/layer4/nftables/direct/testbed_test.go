@@ -65,7 +65,7 @@ func (b *testbed) check(err error) {
 
 func (b *testbed) apply(config *lb.Config, now time.Time) {
 	b.t.Helper()
-	b.planConfig(config, now)
+	b.model.planConfig(config, now)
 	b.check(b.sync(now))
 }
 
@@ -73,7 +73,7 @@ func (b *testbed) apply(config *lb.Config, now time.Time) {
 func (b *testbed) read(s *nft.Set) map[string]string {
 	b.t.Helper()
 	elements := map[string]string{}
-	b.check(b.layout.Elements(b.o.Reads, s, func(e nft.Element) { elements[string(e.Key)] = string(e.Value) }))
+	b.check(b.layout.Elements(b.reads, s, func(e nft.Element) { elements[string(e.Key)] = string(e.Value) }))
 	return elements
 }
 
@@ -87,7 +87,7 @@ func (b *testbed) send(to netip.Addr, size int) flowKey {
 
 	for range 1000 {
 		_, _ = conn.Write(make([]byte, size)) // An ICMP error can fail a later attempt.
-		if b.read(b.frontends[key.socket].profile.cache.flows)[string(key.bytes())] != "" {
+		if b.read(b.model.frontends[key.socket].profile.cache.flows)[string(key.bytes())] != "" {
 			return key
 		}
 		time.Sleep(10 * time.Millisecond)
