@@ -13,10 +13,10 @@
 // The Coordinator makes the decisions, and has the only lock. Each of its parts owns one kind of state,
 // and none refers back to the Coordinator:
 //
-//	routeTable         the routes, their frontends, and the protocol that announces each
+//	vipTable           the VIPs, their frontends, and the protocol that announces each
 //	duplicateDetector  the probes for other hosts that answer for a layer 2 address
 //	faultTracker       the monitor's verdict, and the addresses that are yielded because of it
-//	hostLinks          the host's links, and the choice of a link for each route
+//	hostLinks          the host's links, and the choice of a link for each VIP
 //	subnetSet          the subnets in use, each with its group, responder and relay ring
 //	heartbeatSocket    the UDP socket that all groups share
 //	bgpSessions        the BGP speaker and its sessions
@@ -27,8 +27,7 @@
 //
 // This package neither reads the hub nor knows the proxy's main loop. Its subpackage controller does.
 //
-// Start reading at Coordinator.tick, and then decide.go. In this package, a route is an address together with
-// the way in which it is announced. It is unrelated to the Route objects in the hub.
+// Start reading at Coordinator.tick, and then decide.go.
 package announce
 
 import (
@@ -86,8 +85,8 @@ type Dataplane struct {
 	Withheld sets.Set[netip.Addr]
 }
 
-// Route is an address and the way in which it is announced.
-type Route struct {
+// VIP is a virtual IP: the address of a load balancer, and the way in which it is announced.
+type VIP struct {
 	Address netip.Addr
 	Mode    lb.AnnounceMode
 }
@@ -100,8 +99,8 @@ type Status struct {
 	v1alpha1.ProxyAnnouncement
 	// Problem is the most severe problem of this proxy, or the zero value.
 	Problem Problem
-	// Unreachable lists the routes that clients cannot use through any proxy.
-	Unreachable map[Route]Problem
+	// Unreachable lists the VIPs that clients cannot use through any proxy.
+	Unreachable map[VIP]Problem
 	// Yielded is true for the addresses that this proxy leaves to its peers. It is false for those that it
 	// keeps despite a fault, and has no entry for the others.
 	Yielded map[netip.Addr]bool

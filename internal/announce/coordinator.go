@@ -88,7 +88,7 @@ type Coordinator struct {
 	hubAnswered     time.Time
 	lastMaintenance time.Time
 
-	routes     *routeTable
+	vips       *vipTable
 	duplicates *duplicateDetector
 	faults     faultTracker
 	links      hostLinks
@@ -110,7 +110,7 @@ func newCoordinator(o Options, h host) *Coordinator {
 		options:    o,
 		host:       h,
 		log:        o.Logger,
-		routes:     newRouteTable(o.Logger, o.Metrics, status.invalidate),
+		vips:       newVIPTable(o.Logger, o.Metrics, status.invalidate),
 		heartbeats: heartbeatSocket{open: h.OpenSocket},
 		bgp:        bgpSessions{startSpeaker: h.StartSpeaker},
 		status:     status,
@@ -134,7 +134,7 @@ func (c *Coordinator) Announces(a netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	return slices.ContainsFunc(c.routes.routesOf(a), func(r *route) bool { return r.protocol != nil })
+	return slices.ContainsFunc(c.vips.vipsOf(a), func(v *vipState) bool { return v.protocol != nil })
 }
 
 // Configure replaces the configuration, which must not be modified afterwards.
@@ -174,11 +174,11 @@ func (c *Coordinator) Prepare(changes []lb.FrontendChange) {
 		if f == nil || !f.AssignAddress {
 			continue
 		}
-		r := Route{Address: f.ID.Address, Mode: f.Announce}
-		if !r.usesARP() {
+		v := VIP{Address: f.ID.Address, Mode: f.Announce}
+		if !v.usesARP() {
 			continue
 		}
-		if l := links.linkFor(r, ""); l != nil {
+		if l := links.linkFor(v, ""); l != nil {
 			needed.Insert(*l)
 		} else {
 			lacksSubnet = true
@@ -198,7 +198,7 @@ func (c *Coordinator) Prepare(changes []lb.FrontendChange) {
 }
 
 // Apply records what the data plane serves now. When it returns, this proxy no longer announces
-// the addresses that have neither frontends nor open connections, and Status lists the new routes
+// the addresses that have neither frontends nor open connections, and Status lists the new VIPs
 // that it cannot announce.
 func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 	c.mu.Lock()
@@ -214,20 +214,20 @@ func (c *Coordinator) Apply(changes []lb.FrontendChange, d Dataplane) {
 		}
 	}
 	c.duplicates.recordFrontends(changes)
-	touched := c.routes.countFrontends(changes, d.Version)
+	touched := c.vips.countFrontends(changes, d.Version)
 	if isFirst {
 		c.duplicates.resume(touched)
 	}
 
-	failedChanged := c.routes.updateFailed(d.Rejected)
+	failedChanged := c.vips.updateFailed(d.Rejected)
 	if failedChanged {
 		c.faults.invalidate()
 	}
 
 	c.dropRetired()
-	for _, r := range touched {
-		if c.active && r.frontends > 0 {
-			c.place(r)
+	for _, v := range touched {
+		if c.active && v.frontends > 0 {
+			c.place(v)
 		}
 	}
 	if fenceChanged || failedChanged || withheldChanged {
@@ -244,7 +244,7 @@ func (c *Coordinator) Allocated(a netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.duplicates.markUnserved(a, c.routes.routesOf(a))
+	c.duplicates.markUnserved(a, c.vips.vipsOf(a))
 }
 
 // Resume tells the Coordinator that an earlier process has announced the addresses of the first call to Apply,
@@ -349,7 +349,7 @@ func (c *Coordinator) close() error {
 	c.heartbeats.close()
 
 	c.active = false
-	c.routes.detach()
+	c.vips.detach()
 
 	if c.departure == leavingPool {
 		return c.host.DeleteRelayTablesExcept()
@@ -376,7 +376,7 @@ func (c *Coordinator) tick() time.Duration {
 	needsSocket := len(c.subnets.all) > 0
 	c.heartbeats.ensure(c.config.heartbeatPort(), needsSocket, c.receiveHeartbeat)
 	if c.active {
-		inputs := flowInputs{config: c.config, direct: c.routes.directFrontends > 0, stopped: c.dataplane.Stopped}
+		inputs := flowInputs{config: c.config, direct: c.vips.directFrontends > 0, stopped: c.dataplane.Stopped}
 		c.flows.configure(inputs, c.subnets.all)
 	}
 
@@ -390,7 +390,7 @@ func (c *Coordinator) tick() time.Duration {
 	c.flows.detectLostPeers(c.config.Peers, c.subnets.all)
 
 	c.duplicates.probeNew(maintenanceDue, c.onUnique)
-	c.duplicates.probeAnnounced(c.routes.all)
+	c.duplicates.probeAnnounced(c.vips.all)
 
 	// The steps above decide what to announce. Tell the neighbors in the same tick.
 	for _, s := range c.subnets.all {
@@ -429,27 +429,27 @@ func (c *Coordinator) assess() {
 	}
 
 	if c.bgp.speaker != nil {
-		c.bgp.setLastResort(c.faults.lastResorts(c.routes, c.config))
+		c.bgp.setLastResort(c.faults.lastResorts(c.vips, c.config))
 	}
 	for _, s := range c.subnets.all {
-		s.assessment = c.faults.assessmentFor(s, c.routes)
+		s.assessment = c.faults.assessmentFor(s, c.vips)
 	}
 }
 
 // reconfigure applies a change of the configuration or of the host's links.
 func (c *Coordinator) reconfigure() {
 	c.links.restrictTo(c.config.Pool.Interfaces)
-	c.bgp.configure(planBGP(c.options.Name, c.config, c.links.all), c.routes.withdrawBGP)
+	c.bgp.configure(planBGP(c.options.Name, c.config, c.links.all), c.vips.withdrawBGP)
 	for _, s := range slices.Clone(c.subnets.all) {
 		c.reconfigureSubnet(s)
 	}
 
-	c.routes.announceErr = nil
+	c.vips.announceErr = nil
 	c.subnets.ringsPruned = false
 	c.faults.invalidate()
 	c.status.invalidate()
-	for _, r := range c.routes.all {
-		c.place(r)
+	for _, v := range c.vips.all {
+		c.place(v)
 	}
 }
 
@@ -458,7 +458,7 @@ func (c *Coordinator) reconfigure() {
 func (c *Coordinator) maintain() {
 	c.lastMaintenance = time.Now()
 	c.status.invalidate()
-	c.faults.trackYields(c.routes)
+	c.faults.trackYields(c.vips)
 	c.flows.trackFailures()
 	if status := c.Status(); status != nil && status.Drained {
 		c.arrivals.record(c.subnets.countArrivals())
@@ -466,7 +466,7 @@ func (c *Coordinator) maintain() {
 		c.arrivals.reset()
 	}
 
-	mustReconfigure := c.routes.announceErr != nil || c.bgp.err != nil
+	mustReconfigure := c.vips.announceErr != nil || c.bgp.err != nil
 	for _, s := range c.subnets.all {
 		if s.responder == nil {
 			c.openResponder(s)
@@ -486,7 +486,7 @@ func (c *Coordinator) maintain() {
 func (c *Coordinator) localState() membership.Local {
 	return membership.Local{
 		Status:       c.localStatus(),
-		Digest:       c.routes.digest,
+		Digest:       c.vips.digest,
 		Version:      c.dataplane.Version,
 		Contact:      c.faults.verdict.Contact,
 		HubReachable: time.Since(c.hubAnswered) < hubAnswerValidity,

@@ -8,99 +8,100 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// dropRetired withdraws and forgets the retired routes whose last connection has closed.
+// dropRetired withdraws and forgets the retired VIPs whose last connection has closed.
 func (c *Coordinator) dropRetired() {
-	for _, r := range c.routes.closed(c.dataplane.Closing) {
-		c.routes.remove(r)
-		c.move(r, nil)
+	for _, v := range c.vips.closed(c.dataplane.Closing) {
+		c.vips.remove(v)
+		c.assignSubnet(v, nil)
 	}
 }
 
-// place chooses the subnet of a route, opens that subnet if necessary, and announces the route if this proxy
-// should. It runs when the route's frontends, the configuration or the host's links change.
-func (c *Coordinator) place(r *route) {
+// place chooses the subnet of a VIP, opens that subnet if necessary, and announces the VIP if this proxy
+// should. It runs when the VIP's frontends, the configuration or the host's links change.
+func (c *Coordinator) place(v *vipState) {
 	var s *subnet
-	if l := c.links.linkFor(r.Route, c.bgp.plan.interfaceName); l != nil {
+	if l := c.links.linkFor(v.VIP, c.bgp.plan.interfaceName); l != nil {
 		s = c.ensureSubnet(*l)
 	}
-	if s != r.subnet {
-		c.move(r, s)
+	if s != v.subnet {
+		c.assignSubnet(v, s)
 	}
 
 	if s == nil {
-		c.duplicates.forgetUnserved(r.Address) // A static route may bring its traffic.
-	} else if r.kernelWouldAnswer() {
+		c.duplicates.forgetUnserved(v.Address) // A static route may bring its traffic.
+	} else if v.kernelWouldAnswer() {
 		s.restrictARP(c.host)
 	}
-	c.decide(r)
+	c.decide(v)
 }
 
-// move withdraws an address from its subnet, and assigns it to subnet to, where it is relayed from now on
-// and, in layer 2 mode, probed for duplicates. to is nil if the address is gone, or if no interface suits it.
-// move does not hand the address to another proxy.
-func (c *Coordinator) move(r *route, to *subnet) {
-	c.routes.withdraw(r)
-	from := r.subnet
-	r.subnet = to
-	c.duplicates.restart(r)
+// assignSubnet changes the local subnet on which this proxy handles a VIP. to is nil if the VIP is gone, or if no
+// interface suits it. The VIP stays withdrawn until the caller decides to announce it again.
+func (c *Coordinator) assignSubnet(v *vipState, to *subnet) {
+	c.vips.withdraw(v)
+	from := v.subnet
+	v.subnet = to
+
+	// What the proxy knew about the VIP applies only to the previous subnet.
+	c.duplicates.restart(v)
 	c.status.invalidate()
 	c.faults.invalidate()
 
-	// A proxy that is being decommissioned stays in the ring, so it must keep relaying.
-	if from != nil && !c.dataplane.Stopped && !c.routes.hasRouteOn(from, r.Address) {
-		from.ring.Set(r.Address, false)
+	// The previous subnet keeps relaying the address if another announcement mode still uses it there. So does
+	// a proxy that is being decommissioned, because its peers still pass packets through it.
+	if from != nil && !c.dataplane.Stopped && !c.vips.hasVIPOn(from, v.Address) {
+		from.ring.Set(v.Address, false)
 	}
-
 	if to != nil {
-		to.ring.Set(r.Address, true)
+		to.ring.Set(v.Address, true)
 	}
 }
 
 func (c *Coordinator) decideAll() {
-	c.routes.announceErr = nil
+	c.vips.announceErr = nil
 	c.status.invalidate()
-	for _, r := range c.routes.all {
-		c.decide(r)
+	for _, v := range c.vips.all {
+		c.decide(v)
 	}
 }
 
-// decide announces or withdraws a route, as the current state requires.
-func (c *Coordinator) decide(r *route) {
-	want := c.protocolFor(r)
-	if want == r.protocol {
+// decide announces or withdraws a VIP, as the current state requires.
+func (c *Coordinator) decide(v *vipState) {
+	want := c.protocolFor(v)
+	if want == v.protocol {
 		return
 	}
 
-	c.routes.withdraw(r)
+	c.vips.withdraw(v)
 	if want != nil {
-		c.routes.announce(r, want)
+		c.vips.announce(v, want)
 	}
 }
 
-// protocolFor returns the Protocol with which this proxy should announce a route now, or nil if it should
-// not. A route without frontends stays as it is until its connections have closed, or another host
+// protocolFor returns the Protocol with which this proxy should announce a VIP now, or nil if it should
+// not. A VIP without frontends stays as it is until its connections have closed, or another host
 // answers for it.
-func (c *Coordinator) protocolFor(r *route) Protocol {
-	if !c.active || c.awaitsConfirmation || c.isStoppedOn(r.subnet) {
+func (c *Coordinator) protocolFor(v *vipState) Protocol {
+	if !c.active || c.awaitsConfirmation || c.isStoppedOn(v.subnet) {
 		return nil
 	}
-	if r.frontends == 0 && r.probe.state == contested {
+	if v.frontends == 0 && v.probe.state == contested {
 		return nil // Another host has taken the address back, and this proxy would refuse its new clients.
 	}
-	if r.frontends == 0 {
-		return r.protocol // Keep the remaining connections reachable.
+	if v.frontends == 0 {
+		return v.protocol // Keep the remaining connections reachable.
 	}
-	if slices.Contains(c.routes.failed, r.Address) {
+	if slices.Contains(c.vips.failed, v.Address) {
 		return nil
 	}
 
-	if r.Mode == lb.AnnounceLayer2 {
-		if c.shouldAnswer(r) {
-			return r.subnet.responder
+	if v.Mode == lb.AnnounceLayer2 {
+		if c.shouldAnswer(v) {
+			return v.subnet.responder
 		}
 		return nil
 	}
-	if c.shouldAdvertise(r) {
+	if c.shouldAdvertise(v) {
 		return c.bgp.speaker
 	}
 	return nil
@@ -115,28 +116,28 @@ func (c *Coordinator) isStoppedOn(s *subnet) bool {
 	return s != nil && s.group.Status() == membership.Stopped
 }
 
-// shouldAnswer reports whether this proxy is the one that answers ARP or NDP for a route.
-func (c *Coordinator) shouldAnswer(r *route) bool {
-	if !r.subnet.isUsable() || !r.probe.allowsAnnouncement() || c.dataplane.Withheld.Has(r.Address) {
+// shouldAnswer reports whether this proxy is the one that answers ARP or NDP for a VIP.
+func (c *Coordinator) shouldAnswer(v *vipState) bool {
+	if !v.subnet.isUsable() || !v.probe.allowsAnnouncement() || c.dataplane.Withheld.Has(v.Address) {
 		return false
 	}
-	return r.subnet.group.Owner(r.Address) == c.options.Name
+	return v.subnet.group.Owner(v.Address) == c.options.Name
 }
 
-// shouldAdvertise reports whether this proxy is among those that advertise a route with BGP. It leaves
-// the route only to a fitter peer that has a session.
-func (c *Coordinator) shouldAdvertise(r *route) bool {
+// shouldAdvertise reports whether this proxy is among those that advertise a VIP with BGP. It leaves
+// the VIP only to a fitter peer that has a session.
+func (c *Coordinator) shouldAdvertise(v *vipState) bool {
 	if c.bgp.speaker == nil {
 		return false
 	}
-	if c.config.Draining && c.config.unmonitoredPeerAdvertises(r.subnet) {
+	if c.config.Draining && c.config.unmonitoredPeerAdvertises(v.subnet) {
 		return false
 	}
-	if !r.subnet.isUsable() {
+	if !v.subnet.isUsable() {
 		// With a link down, the routes may still be usable through a router on another link.
 		return true
 	}
-	return r.subnet.group.ShouldAdvertise(r.Address)
+	return v.subnet.group.ShouldAdvertise(v.Address)
 }
 
 // attractsTraffic reports whether routers send traffic to the peer.
@@ -154,24 +155,24 @@ func (c *Coordinator) handleClaim(s *subnet, claim layer2.Claim) {
 		s.group.RouterAnswered(claim.Address)
 	}
 
-	r := c.routes.all[Route{Address: claim.Address, Mode: lb.AnnounceLayer2}]
-	if r == nil || r.subnet != s {
+	v := c.vips.all[VIP{Address: claim.Address, Mode: lb.AnnounceLayer2}]
+	if v == nil || v.subnet != s {
 		return
 	}
 
-	if isUnique := c.duplicates.recordClaim(r, claim.MAC.String(), c.config.Peers); isUnique {
-		c.onUnique(r)
+	if isUnique := c.duplicates.recordClaim(v, claim.MAC.String(), c.config.Peers); isUnique {
+		c.onUnique(v)
 	} else {
-		c.decide(r) // A contested address is announced.
+		c.decide(v) // A contested address is announced.
 	}
 }
 
-// onUnique records that no foreign host has the address of a route, and announces it if that is due.
-func (c *Coordinator) onUnique(r *route) {
-	if r.probe.state == contested {
-		c.routes.withdraw(r) // Announce it again, to take back the neighbors that learned the other host.
+// onUnique records that no foreign host has the address of a VIP, and announces it if that is due.
+func (c *Coordinator) onUnique(v *vipState) {
+	if v.probe.state == contested {
+		c.vips.withdraw(v) // Announce it again, to take back the neighbors that learned the other host.
 	}
 
-	c.duplicates.markUnique(r)
-	c.decide(r)
+	c.duplicates.markUnique(v)
+	c.decide(v)
 }

@@ -45,14 +45,14 @@ func (f *faultTracker) refresh(fitness Fitness) bool {
 }
 
 // assessmentFor returns the faults of the addresses on a subnet.
-func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.Assessment {
+func (f *faultTracker) assessmentFor(s *subnet, vips *vipTable) *membership.Assessment {
 	assessment := &membership.Assessment{
 		Impaired: map[netip.Addr]verdict.Impairment{},
 		Unusable: map[netip.Addr]bool{},
-		Rejected: routes.failed,
+		Rejected: vips.failed,
 	}
 	for a, finding := range f.verdict.Addresses {
-		if routes.hasRouteOn(s, a) {
+		if vips.hasVIPOn(s, a) {
 			assessment.Impaired[a] = finding.Impairment
 			assessment.Unusable[a] = finding.Unusable
 		}
@@ -64,31 +64,31 @@ func (f *faultTracker) assessmentFor(s *subnet, routes *routeTable) *membership.
 // heartbeats cannot yield an address to each other, so the routers must choose between them. Such proxies
 // cannot relay connections either, so a move breaks open ones. An address is therefore demoted only if none
 // of its backends works on this proxy.
-func (f *faultTracker) lastResorts(routes *routeTable, config *Config) map[netip.Addr]bool {
+func (f *faultTracker) lastResorts(vips *vipTable, config *Config) map[netip.Addr]bool {
 	demoted := map[netip.Addr]bool{}
 	for a, finding := range f.verdict.Addresses {
-		r := routes.all[Route{Address: a, Mode: lb.AnnounceBGP}]
-		if r != nil && finding.Unusable && config.unmonitoredPeerAdvertises(r.subnet) {
+		v := vips.all[VIP{Address: a, Mode: lb.AnnounceBGP}]
+		if v != nil && finding.Unusable && config.unmonitoredPeerAdvertises(v.subnet) {
 			demoted[a] = true
 		}
 	}
 	return demoted
 }
 
-// isYielded reports whether this proxy leaves a route to peers that serve it better.
-func (r *route) isYielded() bool {
-	if r.Mode == lb.AnnounceBGP && r.protocol != nil {
+// isYielded reports whether this proxy leaves a VIP to peers that serve it better.
+func (v *vipState) isYielded() bool {
+	if v.Mode == lb.AnnounceBGP && v.protocol != nil {
 		return false // No fitter peer has a session.
 	}
-	return r.frontends > 0 && r.subnet.isUsable() && r.subnet.group.Yields(r.Address)
+	return v.frontends > 0 && v.subnet.isUsable() && v.subnet.group.Yields(v.Address)
 }
 
-// trackYields records since when this proxy has yielded each route because of a fault that its peers lack.
-func (f *faultTracker) trackYields(routes *routeTable) {
-	hasOwnFault := func(r *route) bool { return r.isYielded() && r.subnet.group.HasFitterPeer(r.Address) }
+// trackYields records since when this proxy has yielded each VIP because of a fault that its peers lack.
+func (f *faultTracker) trackYields(vips *vipTable) {
+	hasOwnFault := func(v *vipState) bool { return v.isYielded() && v.subnet.group.HasFitterPeer(v.Address) }
 	since := map[netip.Addr]time.Time{}
 	for a := range f.verdict.Addresses {
-		if !slices.ContainsFunc(routes.routesOf(a), hasOwnFault) {
+		if !slices.ContainsFunc(vips.vipsOf(a), hasOwnFault) {
 			continue
 		}
 
@@ -123,15 +123,15 @@ func (f *faultTracker) yieldProblem() Problem {
 }
 
 // describeYields sets the fields of status that concern yielded and faulty addresses.
-func (f *faultTracker) describeYields(status *Status, routes *routeTable) {
+func (f *faultTracker) describeYields(status *Status, vips *vipTable) {
 	status.Yielded = map[netip.Addr]bool{}
-	for _, r := range routes.all {
+	for _, v := range vips.all {
 		switch {
-		case r.isYielded():
-			status.Yielded[r.Address] = true
-			status.YieldedAddresses = append(status.YieldedAddresses, r.Address.String())
-		case f.verdict.Addresses[r.Address].Faults > 0:
-			status.Yielded[r.Address] = false
+		case v.isYielded():
+			status.Yielded[v.Address] = true
+			status.YieldedAddresses = append(status.YieldedAddresses, v.Address.String())
+		case f.verdict.Addresses[v.Address].Faults > 0:
+			status.Yielded[v.Address] = false
 		}
 	}
 

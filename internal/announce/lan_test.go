@@ -580,7 +580,7 @@ func (n *node) expectProblem(reason, text string) {
 // expectUnreachable checks the problem that the proxy reports to the tenant of a frontend.
 func (n *node) expectUnreachable(f *lb.Frontend, reason, text string) {
 	n.lan.t.Helper()
-	got := n.status().Unreachable[Route{Address: f.ID.Address, Mode: f.Announce}]
+	got := n.status().Unreachable[VIP{Address: f.ID.Address, Mode: f.Announce}]
 	if got.Reason != reason || !strings.Contains(got.Message, text) {
 		n.lan.t.Fatalf("%s reports %+v for %s, want reason %q and text %q", n.name, got, f.ID.Address, reason, text)
 	}
@@ -589,7 +589,7 @@ func (n *node) expectUnreachable(f *lb.Frontend, reason, text string) {
 func (n *node) expectAllReachable() {
 	n.lan.t.Helper()
 	if got := n.status().Unreachable; len(got) > 0 {
-		n.lan.t.Fatalf("%s reports unreachable routes: %+v", n.name, got)
+		n.lan.t.Fatalf("%s reports unreachable VIPs: %+v", n.name, got)
 	}
 }
 

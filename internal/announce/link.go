@@ -96,7 +96,7 @@ func firstLinkOn(links []link, f family, interfaces ...string) *link {
 	return nil
 }
 
-// hostLinks owns the list of the host's links, and chooses the link for each route.
+// hostLinks owns the list of the host's links, and chooses the link for each VIP.
 // Coordinator.mu guards all fields except changed.
 type hostLinks struct {
 	// changed is true if the next refresh must list the links. The host sets it from another goroutine.
@@ -159,14 +159,14 @@ func (h *hostLinks) restrictTo(interfaces []string) {
 // linkFor returns the subnet and interface on which the proxy announces and relays an address, or nil if it
 // has none. BGP addresses use the interface toward the routers. Layer 2 addresses use the subnet that
 // contains them, or else the first suitable interface that the ProxyPool names.
-func (h *hostLinks) linkFor(r Route, bgpInterface string) *link {
-	if r.Mode != lb.AnnounceLayer2 {
-		return firstLinkOn(h.all, familyOf(r.Address), bgpInterface)
+func (h *hostLinks) linkFor(v VIP, bgpInterface string) *link {
+	if v.Mode != lb.AnnounceLayer2 {
+		return firstLinkOn(h.all, familyOf(v.Address), bgpInterface)
 	}
-	if l := linkContaining(h.layer2, r.Address); l != nil {
+	if l := linkContaining(h.layer2, v.Address); l != nil {
 		return l
 	}
-	return h.fallback(familyOf(r.Address))
+	return h.fallback(familyOf(v.Address))
 }
 
 // fallback returns the link for layer 2 addresses outside of the host's subnets, or nil.

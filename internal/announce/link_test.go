@@ -29,7 +29,7 @@ func TestHostLinksRestrictsOnlyLayer2ToPoolInterfaces(t *testing.T) {
 	links.restrictTo([]string{"eth1"})
 
 	for mode, want := range map[lb.AnnounceMode]string{lb.AnnounceLayer2: "eth1", lb.AnnounceBGP: "eth0"} {
-		if got := links.linkFor(Route{Address: address4, Mode: mode}, "eth0"); got == nil || got.name != want {
+		if got := links.linkFor(VIP{Address: address4, Mode: mode}, "eth0"); got == nil || got.name != want {
 			t.Errorf("%s: got link %+v, want %s", mode, got, want)
 		}
 	}

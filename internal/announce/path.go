@@ -66,7 +66,7 @@ func (c *Coordinator) testersFor(a netip.Addr) []tester {
 
 	var testers []tester
 	for _, s := range c.subnets.all {
-		if !s.isUsable() || s.family() != familyOf(a) || !c.routes.hasRouteOn(s, a) {
+		if !s.isUsable() || s.family() != familyOf(a) || !c.vips.hasVIPOn(s, a) {
 			continue
 		}
 		for _, p := range s.group.PathTesters(a) {

@@ -29,7 +29,7 @@ const (
 //
 // An address that was announced before a restart goes from unverified to contested. Otherwise, a conflict that
 // the running proxies survive would leave the address without an owner. During a takeover, unanswered probes do
-// not make an address unique; see route.awaitsPreviousHolder.
+// not make an address unique; see vipState.awaitsPreviousHolder.
 type probeState int
 
 const (
@@ -43,7 +43,7 @@ const (
 	contested
 )
 
-// probe is the search for a foreign host with the address of a route.
+// probe is the search for a foreign host with the address of a VIP.
 type probe struct {
 	state probeState
 	// foreignMAC is the hardware address of that host in the states taken and contested.
@@ -73,15 +73,15 @@ func (p *probe) recordForeignHost(mac string) {
 }
 
 // duplicateDetector owns the search for foreign hosts that answer for layer 2 addresses. It is the
-// only writer of route.probe. Coordinator.mu guards it.
+// only writer of vipState.probe. Coordinator.mu guards it.
 type duplicateDetector struct {
 	log   *slog.Logger
 	links *hostLinks
 	// onChange is called when a duplicate appears or disappears.
 	onChange func()
 
-	// probing holds the layer 2 routes whose address is not known to be unique.
-	probing map[*route]bool
+	// probing holds the layer 2 VIPs whose address is not known to be unique.
+	probing map[*vipState]bool
 	// unserved holds the allocated addresses whose traffic cannot have reached this host yet.
 	unserved sets.Set[netip.Addr]
 	// takenBeforeRestart is the argument of Coordinator.Resume, or nil if that was not called.
@@ -95,15 +95,15 @@ func newDuplicateDetector(log *slog.Logger, links *hostLinks, onChange func()) *
 		log:      log,
 		links:    links,
 		onChange: onChange,
-		probing:  map[*route]bool{},
+		probing:  map[*vipState]bool{},
 		unserved: sets.New[netip.Addr](),
 	}
 }
 
 // markUnserved records that this host has never served an address, unless one of the address's
-// routes has already passed its probes.
-func (d *duplicateDetector) markUnserved(a netip.Addr, routes []*route) {
-	if !slices.ContainsFunc(routes, func(r *route) bool { return r.probe.allowsAnnouncement() }) {
+// VIPs has already passed its probes.
+func (d *duplicateDetector) markUnserved(a netip.Addr, vips []*vipState) {
+	if !slices.ContainsFunc(vips, func(v *vipState) bool { return v.probe.allowsAnnouncement() }) {
 		d.unserved.Insert(a)
 	}
 }
@@ -121,43 +121,43 @@ func (d *duplicateDetector) recordFrontends(changes []lb.FrontendChange) {
 	}
 }
 
-// resume marks those of the first routes that the previous process has announced.
-func (d *duplicateDetector) resume(routes []*route) {
+// resume marks those of the first VIPs that the previous process has announced.
+func (d *duplicateDetector) resume(vips []*vipState) {
 	if d.takenBeforeRestart == nil {
 		return
 	}
-	for _, r := range routes {
-		r.probe.wasAnnounced = !d.takenBeforeRestart.Has(r.Address) && !d.unserved.Has(r.Address)
+	for _, v := range vips {
+		v.probe.wasAnnounced = !d.takenBeforeRestart.Has(v.Address) && !d.unserved.Has(v.Address)
 	}
 }
 
-// restart discards the results for a route whose subnet has changed, and probes it on the new one.
-func (d *duplicateDetector) restart(r *route) {
-	r.probe = probe{wasAnnounced: r.probe.wasAnnounced || r.probe.allowsAnnouncement()}
-	if r.subnet != nil && r.Mode == lb.AnnounceLayer2 {
-		d.probing[r] = true
+// restart discards the results for a VIP whose subnet has changed, and probes it on the new one.
+func (d *duplicateDetector) restart(v *vipState) {
+	v.probe = probe{wasAnnounced: v.probe.wasAnnounced || v.probe.allowsAnnouncement()}
+	if v.subnet != nil && v.Mode == lb.AnnounceLayer2 {
+		d.probing[v] = true
 	} else {
-		delete(d.probing, r)
+		delete(d.probing, v)
 	}
 }
 
 // recordClaim handles an ARP or NDP packet in which the host at mac says that it has a load balancer address.
 // If that host is not a proxy, the address is marked as a duplicate. If it is a peer that has already checked
 // for duplicates, this proxy need not: recordClaim returns true, and the caller must call markUnique.
-func (d *duplicateDetector) recordClaim(r *route, mac string, peers []Peer) (isUnique bool) {
-	if r.controlPlane > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.hasExtraAddress(r.Address, mac) }) {
-		d.markDuplicate(r, mac) // The previous holder shares its host with a peer.
+func (d *duplicateDetector) recordClaim(v *vipState, mac string, peers []Peer) (isUnique bool) {
+	if v.controlPlane > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.hasExtraAddress(v.Address, mac) }) {
+		d.markDuplicate(v, mac) // The previous holder shares its host with a peer.
 		return false
 	}
-	if r.subnet.isPeerAnnouncement(r.Address, mac) {
+	if v.subnet.isPeerAnnouncement(v.Address, mac) {
 		// The peer has probed the address already, unless its kernel answers for one that was just added.
-		peerHasProbed := !r.kernelWouldAnswer() || !d.unserved.Has(r.Address)
+		peerHasProbed := !v.kernelWouldAnswer() || !d.unserved.Has(v.Address)
 		// It may also be the host that seemed foreign, if the hub had not listed it yet.
-		return r.probe.foreignMAC == mac || peerHasProbed && (!r.probe.foundDuplicate() || r.probe.isSilent())
+		return v.probe.foreignMAC == mac || peerHasProbed && (!v.probe.foundDuplicate() || v.probe.isSilent())
 	}
 
-	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.answersAsProxy(r.Address, mac) }) {
-		d.markDuplicate(r, mac)
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.answersAsProxy(v.Address, mac) }) {
+		d.markDuplicate(v, mac)
 	}
 	return false
 }
@@ -173,11 +173,11 @@ func (p Peer) hasExtraAddress(a netip.Addr, mac string) bool {
 // isOnThisHost reports whether the address is a duplicate of one on the interface that would announce it. Probes
 // cannot find that, because a host does not answer its own. Extra addresses count only for a control plane, whose
 // previous holder may share the host. For Services, some clouds need them there.
-func (d *duplicateDetector) isOnThisHost(r *route) bool {
-	if r.Address == r.subnet.address.Addr() {
-		return d.unserved.Has(r.Address)
+func (d *duplicateDetector) isOnThisHost(v *vipState) bool {
+	if v.Address == v.subnet.address.Addr() {
+		return d.unserved.Has(v.Address)
 	}
-	return r.controlPlane > 0 && d.links.has(r.Address, r.subnet.index)
+	return v.controlPlane > 0 && d.links.has(v.Address, v.subnet.index)
 }
 
 // answersAsProxy reports whether mac belongs to any interface of the peer, and a to none. This recognizes a
@@ -192,14 +192,14 @@ func (p Peer) answersAsProxy(a netip.Addr, mac string) bool {
 }
 
 // markDuplicate records that the host at mac has the address.
-func (d *duplicateDetector) markDuplicate(r *route, mac string) {
-	if !r.probe.foundDuplicate() {
+func (d *duplicateDetector) markDuplicate(v *vipState, mac string) {
+	if !v.probe.foundDuplicate() {
 		d.log.Warn("another host answers for a load balancer address",
-			"address", r.Address.String(), "mac", mac, "interface", r.subnet.name)
+			"address", v.Address.String(), "mac", mac, "interface", v.subnet.name)
 		d.onChange()
 	}
-	r.probe.recordForeignHost(mac)
-	d.probing[r] = true
+	v.probe.recordForeignHost(mac)
+	d.probing[v] = true
 }
 
 // isPeerAnnouncement reports whether mac belongs to a peer, and a is not that peer's own address.
@@ -214,77 +214,77 @@ func (s *subnet) isPeerAnnouncement(a netip.Addr, mac string) bool {
 
 // probeNew sends ARP or NDP requests for the addresses that are not known to be unique, to learn whether
 // another host has them. It probes a known duplicate only when maintenance is due, until the other host is
-// gone. It calls onUnique for each route whose probes went unanswered, and onUnique must call markUnique.
-func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*route)) {
+// gone. It calls onUnique for each VIP whose probes went unanswered, and onUnique must call markUnique.
+func (d *duplicateDetector) probeNew(maintenanceDue bool, onUnique func(*vipState)) {
 	budget := probesPerTick
-	for r := range d.probing {
+	for v := range d.probing {
 		if budget == 0 {
 			return
 		}
-		if !r.subnet.isUsable() {
+		if !v.subnet.isUsable() {
 			continue
 		}
-		mayLast := r.probe.foundDuplicate() || r.probe.isSilent() && r.awaitsPreviousHolder()
+		mayLast := v.probe.foundDuplicate() || v.probe.isSilent() && v.awaitsPreviousHolder()
 		if mayLast && !maintenanceDue {
 			continue
 		}
-		if d.isOnThisHost(r) {
-			d.markDuplicate(r, r.subnet.mac)
+		if d.isOnThisHost(v) {
+			d.markDuplicate(v, v.subnet.mac)
 			continue
 		}
-		if r.controlPlane > 0 && d.unserved.Has(r.Address) && r.subnet.group.MayBeCutOff() {
-			r.probe.unanswered = 0 // A control plane cannot change its address later, so it waits for evidence.
+		if v.controlPlane > 0 && d.unserved.Has(v.Address) && v.subnet.group.MayBeCutOff() {
+			v.probe.unanswered = 0 // A control plane cannot change its address later, so it waits for evidence.
 			continue
 		}
-		if r.probe.isSilent() && !r.awaitsPreviousHolder() {
-			onUnique(r)
+		if v.probe.isSilent() && !v.awaitsPreviousHolder() {
+			onUnique(v)
 			continue
 		}
 
-		sent := r.subnet.responder.Probe(r.Address)
+		sent := v.subnet.responder.Probe(v.Address)
 		if !sent {
 			return // Further attempts could each block until their timeout, and delay the heartbeats.
 		}
-		r.probe.unanswered++
+		v.probe.unanswered++
 		budget--
 	}
 }
 
 // probeAnnounced looks for hosts that started answering for an address after this proxy did. Their
 // replies go only to the client, so the proxy has to ask.
-func (d *duplicateDetector) probeAnnounced(routes map[Route]*route) {
+func (d *duplicateDetector) probeAnnounced(vips map[VIP]*vipState) {
 	if time.Since(d.lastRecheck) < recheckInterval {
 		return
 	}
 	d.lastRecheck = time.Now()
 
 	budget := recheckCount
-	for _, r := range routes { // The order is random, so every address gets its turn.
+	for _, v := range vips { // The order is random, so every address gets its turn.
 		if budget == 0 {
 			return
 		}
-		if r.Mode != lb.AnnounceLayer2 || r.protocol == nil || r.probe.foundDuplicate() {
+		if v.Mode != lb.AnnounceLayer2 || v.protocol == nil || v.probe.foundDuplicate() {
 			continue
 		}
 
-		if d.isOnThisHost(r) {
-			d.markDuplicate(r, r.subnet.mac)
+		if d.isOnThisHost(v) {
+			d.markDuplicate(v, v.subnet.mac)
 		} else {
-			r.subnet.responder.Probe(r.Address)
+			v.subnet.responder.Probe(v.Address)
 		}
 		budget--
 	}
 }
 
 // markUnique records that no foreign host has the address.
-func (d *duplicateDetector) markUnique(r *route) {
-	if r.probe.foundDuplicate() {
+func (d *duplicateDetector) markUnique(v *vipState) {
+	if v.probe.foundDuplicate() {
 		d.onChange()
 	}
 
-	r.probe = probe{state: unique}
-	d.forgetUnserved(r.Address)
-	delete(d.probing, r)
+	v.probe = probe{state: unique}
+	d.forgetUnserved(v.Address)
+	delete(d.probing, v)
 }
 
 // describeForeign adds the foreign addresses to a status: those that this host has never served, and for
@@ -294,15 +294,15 @@ func (d *duplicateDetector) describeForeign(status *Status) {
 	status.Taken = sets.New[netip.Addr]()
 	status.Foreign = sets.New[netip.Addr]()
 	var list []string
-	for r := range d.probing {
-		mayStillBeTaken := r.probe.state == unverified && d.takenBeforeRestart.Has(r.Address)
-		isTaken := r.probe.state == taken || r.awaitsPreviousHolder()
+	for v := range d.probing {
+		mayStillBeTaken := v.probe.state == unverified && d.takenBeforeRestart.Has(v.Address)
+		isTaken := v.probe.state == taken || v.awaitsPreviousHolder()
 		if isTaken || mayStillBeTaken {
-			status.Taken.Insert(r.Address)
+			status.Taken.Insert(v.Address)
 		}
-		if isTaken && d.unserved.Has(r.Address) {
-			status.Foreign.Insert(r.Address)
-			list = append(list, r.Address.String())
+		if isTaken && d.unserved.Has(v.Address) {
+			status.Foreign.Insert(v.Address)
+			list = append(list, v.Address.String())
 		}
 	}
 
@@ -312,10 +312,10 @@ func (d *duplicateDetector) describeForeign(status *Status) {
 
 // uniqueControlPlaneAddresses returns the value of ProxyAnnouncement.UniqueAddresses. The manager waits for this
 // report before an address becomes a Cluster's endpoint.
-func uniqueControlPlaneAddresses(routes map[Route]*route) (list []string) {
-	for _, r := range routes {
-		if r.controlPlane > 0 && r.probe.state == unique {
-			list = append(list, r.Address.String())
+func uniqueControlPlaneAddresses(vips map[VIP]*vipState) (list []string) {
+	for _, v := range vips {
+		if v.controlPlane > 0 && v.probe.state == unique {
+			list = append(list, v.Address.String())
 		}
 	}
 

@@ -11,7 +11,7 @@ func TestDuplicateDetectorReportsOnlyUnservedAddressAsForeign(t *testing.T) {
 	for _, unserved := range []bool{true, false} {
 		changes := 0
 		d := newDuplicateDetector(slog.New(slog.DiscardHandler), &hostLinks{}, func() { changes++ })
-		r := &route{Route: Route{Address: address4, Mode: lb.AnnounceLayer2}, subnet: &subnet{}}
+		r := &vipState{VIP: VIP{Address: address4, Mode: lb.AnnounceLayer2}, subnet: &subnet{}}
 		if unserved {
 			d.markUnserved(address4, nil)
 		}

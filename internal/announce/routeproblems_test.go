@@ -7,10 +7,10 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-func TestRouteDiagnosisWarnsTenantOnlyIfNoProxyAdvertises(t *testing.T) {
-	r := &route{Route: Route{Address: remoteAddress, Mode: lb.AnnounceBGP}}
+func TestVIPDiagnosisWarnsTenantOnlyIfNoProxyAdvertises(t *testing.T) {
+	r := &vipState{VIP: VIP{Address: remoteAddress, Mode: lb.AnnounceBGP}}
 	for _, peerAdvertises := range []bool{false, true} {
-		diagnosis := routeDiagnosis{config: &Config{Peers: []Peer{{Advertises: peerAdvertises}}}}
+		diagnosis := vipDiagnosis{config: &Config{Peers: []Peer{{Advertises: peerAdvertises}}}}
 
 		got := diagnosis.problemsOf(r)
 

@@ -76,13 +76,13 @@ func (p *statusPublisher) publish(status *Status) {
 // problems are tried in order of severity.
 func (c *Coordinator) computeStatus() *Status {
 	sessions := c.bgp.describe(c.config.Pool.BGP)
-	unreachable, routeProblem := c.diagnosis(sessions).describeRoutes(c.routes.all)
-	announced, serving := c.routes.countAnnounced()
+	unreachable, vipProblem := c.diagnosis(sessions).describeVIPs(c.vips.all)
+	announced, serving := c.vips.countAnnounced()
 
 	problem := firstProblem(
 		c.subnets.claimProblem(membership.Followed),
 		c.hostProblem(),
-		routeProblem,
+		vipProblem,
 		sessions.problem,
 		c.subnets.defaultRouteProblem(),
 		c.subnets.recoveryProblem(),
@@ -105,14 +105,14 @@ func (c *Coordinator) computeStatus() *Status {
 		Problem:     problem,
 		Unreachable: unreachable,
 		Drained:     c.config.Draining && !serving,
-		Superseded:  c.routes.isSuperseded(),
+		Superseded:  c.vips.isSuperseded(),
 
 		AwaitsConfirmation: c.awaitsConfirmation,
 	}
-	c.faults.describeYields(status, c.routes)
+	c.faults.describeYields(status, c.vips)
 	status.Links, status.ExtraAddresses = c.links.describe()
 	c.duplicates.describeForeign(status)
-	status.UniqueAddresses = uniqueControlPlaneAddresses(c.routes.all)
+	status.UniqueAddresses = uniqueControlPlaneAddresses(c.vips.all)
 	if status.Drained {
 		status.IncomingTraffic = c.arrivals.traffic()
 	}
@@ -129,8 +129,8 @@ func (c *Config) versionProblem() Problem {
 		"the proxy ignores the ProxyPool's %s because its version lacks that setting; upgrade the proxy", c.UnknownSetting)
 }
 
-func (c *Coordinator) diagnosis(sessions sessionReport) routeDiagnosis {
-	return routeDiagnosis{
+func (c *Coordinator) diagnosis(sessions sessionReport) vipDiagnosis {
+	return vipDiagnosis{
 		config:      c.config,
 		links:       &c.links,
 		bgpFamilies: sessions.families,
@@ -138,24 +138,24 @@ func (c *Coordinator) diagnosis(sessions sessionReport) routeDiagnosis {
 	}
 }
 
-// hasUnreportedProblem reports whether clients cannot use one of the routes, and the status does not say so.
+// hasUnreportedProblem reports whether clients cannot use one of the VIPs, and the status does not say so.
 // Apply then updates the status at once, so that the proxy does not acknowledge a new load balancer without
 // reporting that it cannot announce its address.
-func (c *Coordinator) hasUnreportedProblem(routes []*route) bool {
+func (c *Coordinator) hasUnreportedProblem(vips []*vipState) bool {
 	status := c.status.latest.Load()
-	if status == nil || len(routes) == 0 {
+	if status == nil || len(vips) == 0 {
 		return false
 	}
 
 	diagnosis := c.diagnosis(c.bgp.describe(c.config.Pool.BGP))
-	return slices.ContainsFunc(routes, func(r *route) bool {
-		return r.frontends > 0 && !status.Unreachable[r.Route].exists() && diagnosis.problemsOf(r).forTenant.exists()
+	return slices.ContainsFunc(vips, func(v *vipState) bool {
+		return v.frontends > 0 && !status.Unreachable[v.VIP].exists() && diagnosis.problemsOf(v).forTenant.exists()
 	})
 }
 
 // hostProblem returns the first failed operation or unusable interface.
 func (c *Coordinator) hostProblem() Problem {
-	if err := firstError(c.links.err, c.heartbeats.err, c.routes.announceErr, c.bgp.err); err != nil {
+	if err := firstError(c.links.err, c.heartbeats.err, c.vips.announceErr, c.bgp.err); err != nil {
 		return Problem{Reason: v1alpha1.ReasonAnnouncementFailed, Message: err.Error()}
 	}
 	return c.subnets.interfaceProblem()

@@ -166,9 +166,9 @@ func (c *Coordinator) reconfigureSubnet(s *subnet) {
 }
 
 func (c *Coordinator) closeSubnet(s *subnet) {
-	for _, r := range c.routes.all {
-		if r.subnet == s {
-			c.move(r, nil)
+	for _, v := range c.vips.all {
+		if v.subnet == s {
+			c.assignSubnet(v, nil)
 		}
 	}
 	c.subnets.close(s)
@@ -192,8 +192,8 @@ func (c *Coordinator) joinGroup(s *subnet) {
 		Relay:            func(others []membership.Peer) bool { return s.syncRing(others, c.config, c.departure) },
 		Confirm:          c.options.Fitness.Confirm,
 		TestAll:          c.options.Fitness.TestAll,
-		Addresses:        func() []netip.Addr { return c.routes.addressesOn(s) },
-		ServedSince:      c.routes.servedSince,
+		Addresses:        func() []netip.Addr { return c.vips.addressesOn(s) },
+		ServedSince:      c.vips.servedSince,
 	})
 	s.configurePeers(c.options.Name, c.config)
 }

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/announce/membership"
 )
 
-// subnetSet owns the subnets that routes have used, and finds their problems. Coordinator.mu guards
+// subnetSet owns the subnets that VIPs have used, and finds their problems. Coordinator.mu guards
 // the set and its subnets.
 type subnetSet struct {
 	all []*subnet

@@ -682,7 +682,7 @@ func (c *Controller) Failures(config *lb.Config, diagnosed map[lb.ObjectRef]lb.P
 			}
 		}
 		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
-			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {
+			if p, ok := s.Unreachable[announce.VIP{Address: f.ID.Address, Mode: f.Announce}]; ok {
 				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
 				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: p.Reason, Message: "proxy " + c.o.Name + " " + p.Message}
 			}

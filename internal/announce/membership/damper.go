@@ -17,8 +17,9 @@ type damper struct {
 	returns, forgetAt int
 }
 
-// leave records that the proxy has given up the addresses.
-func (d *damper) leave(now int) {
+// recordYield records that the proxy has yielded the addresses to its peers. If that happens long after their last
+// return, the fault is not flapping, and the count of returns starts over.
+func (d *damper) recordYield(now int) {
 	if now >= d.forgetAt {
 		d.returns = 0
 	}

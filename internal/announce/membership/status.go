@@ -36,7 +36,7 @@ func (r *Recovery) recordSetback(status Status) {
 	if r.isPending {
 		r.damper.interrupt()
 	} else {
-		r.damper.leave(r.age)
+		r.damper.recordYield(r.age)
 	}
 	r.status = status
 	r.isPending = true

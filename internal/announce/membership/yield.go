@@ -315,7 +315,7 @@ func (g *Group) isRestarting() bool {
 func (g *Group) yield(h *history, faults int) {
 	h.yields = true
 	h.worstFaults = faults
-	h.damper.leave(g.age)
+	h.damper.recordYield(g.age)
 }
 
 // considerReturn decides whether a yielding proxy takes an address back. It does so at once if all peers that

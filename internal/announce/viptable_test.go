@@ -11,29 +11,29 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestRouteTableKeepsRetiredRouteUntilItsConnectionsClose(t *testing.T) {
-	table := newRouteTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
+func TestVIPTableKeepsRetiredVIPUntilItsConnectionsClose(t *testing.T) {
+	table := newVIPTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
 	web := viaLayer2(address4)
 
 	table.countFrontends([]lb.FrontendChange{{ID: web.ID, New: web}}, membership.Version{})
 	if table.digest == 0 {
-		t.Error("the digest lacks the new route")
+		t.Error("the digest lacks the new VIP")
 	}
 
 	table.countFrontends([]lb.FrontendChange{{ID: web.ID, Old: web}}, membership.Version{})
 	if table.digest != 0 {
-		t.Error("the digest still includes the retired route")
+		t.Error("the digest still includes the retired VIP")
 	}
 	if got := table.closed(map[lb.FrontendID]int64{web.ID: 1}); len(got) != 0 {
-		t.Errorf("got %d closed routes with an open connection, want 0", len(got))
+		t.Errorf("got %d closed VIPs with an open connection, want 0", len(got))
 	}
 	if got := table.closed(nil); len(got) != 1 {
-		t.Errorf("got %d closed routes without connections, want 1", len(got))
+		t.Errorf("got %d closed VIPs without connections, want 1", len(got))
 	}
 }
 
-func TestRouteTableFailsAddressOnlyIfAllFrontendsAreRejected(t *testing.T) {
-	table := newRouteTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
+func TestVIPTableFailsAddressOnlyIfAllFrontendsAreRejected(t *testing.T) {
+	table := newVIPTable(slog.New(slog.DiscardHandler), NewMetrics(prometheus.NewRegistry()), func() {})
 	http, https := viaLayer2(address4), viaLayer2(address4)
 	https.ID.Port = 443
 	table.countFrontends([]lb.FrontendChange{{ID: http.ID, New: http}, {ID: https.ID, New: https}}, membership.Version{})
