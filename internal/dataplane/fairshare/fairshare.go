@@ -107,10 +107,10 @@ func (l *Tracker[K, T]) Heaviest(prefix ...K) Entries[K, T] {
 	return l.find(prefix).heaviest()
 }
 
-// Payer chooses who loses an entry when the resource is full and the holder at path needs one more unit. It returns
+// Victim chooses who loses an entry when the resource is full and the holder at path needs one more unit. It returns
 // the entries of a heavier holder, or none if taking one would only make the newcomer the heavier of the two. The
 // first depth keys of path select the part of the tree that is full, such as one tenant.
-func (l *Tracker[K, T]) Payer(depth int, path ...K) Entries[K, T] {
+func (l *Tracker[K, T]) Victim(depth int, path ...K) Entries[K, T] {
 	h := l.find(path[:depth])
 	for _, key := range path[depth:] {
 		if h == nil || len(h.ranking) == 0 {

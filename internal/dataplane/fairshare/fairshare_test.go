@@ -36,7 +36,7 @@ func TestHeaviestHolderPaysAtEachLevel(t *testing.T) {
 		{newcomer: "c/1", depth: 1},
 	} {
 		var got string
-		if e := l.Payer(c.depth, strings.Split(c.newcomer, "/")...).Newest(); e != nil {
+		if e := l.Victim(c.depth, strings.Split(c.newcomer, "/")...).Newest(); e != nil {
 			got = e.Item
 		}
 		if got != c.want {

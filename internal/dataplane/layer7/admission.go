@@ -36,8 +36,8 @@ type admission struct {
 	usage  map[lb.TenantID]dataplane.Usage
 }
 
-// verdict is the result of one round.
-type verdict struct {
+// connectionDecision is the result of one round.
+type connectionDecision struct {
 	resets   map[connection]bool
 	refusals map[lb.TenantID]Refusal
 	usage    map[lb.TenantID]dataplane.Usage
@@ -47,9 +47,9 @@ type verdict struct {
 // for each tenant, and each tenant's usage. open holds the client connections by the tenant that owns their listener,
 // and capacity is the number that the Server can carry. A tenant is limited by its quota and by its share of
 // capacity.
-func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantID][]connection, load Load, capacity int) verdict {
+func (a *admission) decide(quotas map[lb.TenantID]lb.Limits, open map[lb.TenantID][]connection, load Load, capacity int) connectionDecision {
 	a.record(open)
-	v := verdict{
+	v := connectionDecision{
 		resets:   map[connection]bool{},
 		refusals: map[lb.TenantID]Refusal{},
 		usage:    make(map[lb.TenantID]dataplane.Usage, len(quotas)),
@@ -132,7 +132,7 @@ func (a *admission) record(open map[lb.TenantID][]connection) {
 // limitTenant adds to v the resets and refusals that keep a tenant within limit, and its usage. own holds the
 // connections to the tenant's own listeners. It resets only connections that are new in this round, so neither a
 // lower limit nor a restart of the proxy closes an established connection.
-func (a *admission) limitTenant(v *verdict, id lb.TenantID, limit int, own []connection, load TenantLoad) {
+func (a *admission) limitTenant(v *connectionDecision, id lb.TenantID, limit int, own []connection, load TenantLoad) {
 	connections := len(own) + load.SharedConnections
 	rejected := a.usage[id].Rejected
 	if connections > limit {
@@ -184,7 +184,7 @@ func groupByClient(connections []connection) [][]connection {
 // to v.resets the newest connections of each client above the limit per client, or above its fair share of
 // budget, which is the number for all clients together. Trusted proxies, such as a CDN, are limited only by
 // that share.
-func (a *admission) limitClients(v *verdict, open []connection, budget int) {
+func (a *admission) limitClients(v *connectionDecision, open []connection, budget int) {
 	perClient := cmp.Or(a.perClient, math.MaxInt)
 	if len(open) <= min(perClient, budget) {
 		return

@@ -25,7 +25,7 @@ func quotaOf(connections int) map[lb.TenantID]lb.Limits {
 
 func TestAdmissionResetsOnlyNewConnectionsAboveQuota(t *testing.T) {
 	a := &admission{}
-	round := func(quota, open int) verdict {
+	round := func(quota, open int) connectionDecision {
 		return a.decide(quotaOf(quota), map[lb.TenantID][]connection{"a": connectionsFrom("192.0.2.1", 0, open)}, Load{}, 1000)
 	}
 	if v := round(5, 8); len(v.resets) != 0 || !v.refusals["a"].Connections {

@@ -152,8 +152,8 @@ func newBufferLimiter(hostLimit int64) *bufferLimiter {
 	return &bufferLimiter{hostLimit: hostLimit, reset: map[connection]resetSocket{}}
 }
 
-// bufferVerdict is the result of one round.
-type bufferVerdict struct {
+// bufferDecision is the result of one round.
+type bufferDecision struct {
 	resets map[connection]bool
 	// ended holds the transfers that are reset because their tenant is above its share.
 	ended []*transfer
@@ -172,9 +172,9 @@ type bufferVerdict struct {
 // decide runs one round of the memory limit, which keeps slow downloads and uploads from exhausting the Server's
 // memory. From the Server's sockets and its reports about long requests, it returns the connections to reset, the
 // tenants that get no new requests, and whether the Server must keep reporting.
-func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, requests []LongRequest, now time.Time) bufferVerdict {
+func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, requests []LongRequest, now time.Time) bufferDecision {
 	percentOfLimit := func(percent int) int64 { return load.MemoryLimit * int64(percent) / 100 }
-	v := bufferVerdict{resets: map[connection]bool{}}
+	v := bufferDecision{resets: map[connection]bool{}}
 
 	var visible int64
 	for _, s := range sockets {
@@ -231,7 +231,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 //
 // One socket can grow to 32 MiB between two rounds, which is a large part of a small limit. Refusing its backend
 // stops further ones, so the largest socket does not count against the tenant's other Routes.
-func (b *bufferLimiter) refuseNewTransfers(v *bufferVerdict, used, limit int64, now time.Time) {
+func (b *bufferLimiter) refuseNewTransfers(v *bufferDecision, used, limit int64, now time.Time) {
 	b.ended = slices.DeleteFunc(b.ended, func(t endedTransfer) bool { return now.Sub(t.at) > reportDelay })
 
 	v.refusedEndpoints = map[lb.TenantID]map[netip.AddrPort]bool{}
@@ -256,7 +256,7 @@ func (b *bufferLimiter) refuseNewTransfers(v *bufferVerdict, used, limit int64, 
 	}
 }
 
-func (b *bufferLimiter) recordReset(v *bufferVerdict, t *transfer, now time.Time) {
+func (b *bufferLimiter) recordReset(v *bufferDecision, t *transfer, now time.Time) {
 	for _, c := range t.resets {
 		v.resets[c] = true
 		b.reset[c] = resetSocket{at: now, lingering: t.lingering, isAttributed: t.route != ""}
@@ -297,7 +297,7 @@ func (b *bufferLimiter) lingeringBytes(now time.Time) (bytes int64) {
 // hasHiddenMemory, which means that the Server holds much more socket memory than the kernel's socket table shows.
 // The result holds the intact requests.
 func (b *bufferLimiter) endBrokenRequests(
-	v *bufferVerdict, sockets map[connection]serverSocket, requests []LongRequest, hasHiddenMemory bool, now time.Time,
+	v *bufferDecision, sockets map[connection]serverSocket, requests []LongRequest, hasHiddenMemory bool, now time.Time,
 ) (intact []LongRequest) {
 	maps.DeleteFunc(b.reset, func(c connection, s resetSocket) bool {
 		_, isReused := sockets[c]

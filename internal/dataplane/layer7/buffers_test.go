@@ -60,7 +60,7 @@ func (s *bufferScene) download(count int, tenant lb.TenantID, route, client stri
 }
 
 // round removes the sockets that it resets. A second passes, in which the Server reports s.requests again.
-func (s *bufferScene) round() bufferVerdict {
+func (s *bufferScene) round() bufferDecision {
 	v := s.limiter.decide(s.load, s.sockets, s.requests, s.now)
 	for c := range v.resets {
 		delete(s.sockets, c)
@@ -73,7 +73,7 @@ func (s *bufferScene) round() bufferVerdict {
 }
 
 // countResets returns how many client and backend sockets of the requests are reset.
-func countResets(v bufferVerdict, requests []LongRequest) (clients, backends int) {
+func countResets(v bufferDecision, requests []LongRequest) (clients, backends int) {
 	for _, r := range requests {
 		if v.resets[r.clientSide()] {
 			clients++

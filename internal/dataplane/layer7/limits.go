@@ -296,7 +296,7 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	own := known.ofServer(sockets)
 	l.former.prune(sockets)
 
-	var buffers bufferVerdict
+	var buffers bufferDecision
 	var reports bool
 	if limitsBuffers && load.MemoryLimit > 0 {
 		buffers = l.buffers.decide(load, own, requests, time.Now())
@@ -312,30 +312,30 @@ func (d *Dataplane) limitOnce(ctx context.Context, l *limiters) error {
 	}
 
 	l.connections.trusted = settings.trusted
-	verdict := l.connections.decide(settings.quotas, openConnections(sockets, owners), load, capacityOf(load))
-	d.usage.Store(&verdict.usage)
+	decision := l.connections.decide(settings.quotas, openConnections(sockets, owners), load, capacityOf(load))
+	d.usage.Store(&decision.usage)
 
 	err = resetSockets(slices.DeleteFunc(sockets, func(s socket) bool {
-		return !verdict.resets[s.connection] && !buffers.resets[s.connection] && !own[s.connection].isSilent
+		return !decision.resets[s.connection] && !buffers.resets[s.connection] && !own[s.connection].isSilent
 	}))
 	if err != nil || !answered {
 		return err
 	}
 
 	for id := range buffers.refused {
-		refusal := verdict.refusals[id]
+		refusal := decision.refusals[id]
 		// Envoy keeps the headers of up to MaxStreams requests on a new connection, even if it then refuses them.
 		refusal.Requests, refusal.Connections = true, true
-		verdict.refusals[id] = refusal
+		decision.refusals[id] = refusal
 	}
 	for id, endpoints := range buffers.refusedEndpoints {
-		refusal := verdict.refusals[id]
+		refusal := decision.refusals[id]
 		refusal.Endpoints = endpoints
-		verdict.refusals[id] = refusal
+		decision.refusals[id] = refusal
 	}
-	settings.keepSharedListenersOpen(verdict.refusals)
-	err = d.refuse(ctx, verdict.refusals)
-	l.listings.wasQuiet = err == nil && len(verdict.refusals)+len(verdict.resets) == 0 && !reports
+	settings.keepSharedListenersOpen(decision.refusals)
+	err = d.refuse(ctx, decision.refusals)
+	l.listings.wasQuiet = err == nil && len(decision.refusals)+len(decision.resets) == 0 && !reports
 	return err
 }
 
@@ -365,7 +365,7 @@ func (d *Dataplane) heavyRequests(l *limiters, settings *limitSettings, open map
 
 // publishBufferUsage publishes the result of a round of the memory limit. It stores each tenant's usage for
 // BufferUsage, records the Routes that lost connections for Shortages, and logs a rate-limited warning.
-func (d *Dataplane) publishBufferUsage(l *limiters, settings *limitSettings, v bufferVerdict) {
+func (d *Dataplane) publishBufferUsage(l *limiters, settings *limitSettings, v bufferDecision) {
 	usage := l.buffers.usage
 	maps.DeleteFunc(usage, func(id lb.TenantID, u dataplane.BufferUsage) bool {
 		_, exists := settings.quotas[id]

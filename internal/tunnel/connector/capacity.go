@@ -103,12 +103,12 @@ func (t *connectionTable) admit(r *relay) (loser *relay) {
 	defer t.mu.Unlock()
 	path := r.destination.holder.path()
 	if len(t.entries) >= t.limit {
-		payer := t.tracker.Payer(0, path...).Newest()
-		if payer == nil {
+		victim := t.tracker.Victim(0, path...).Newest()
+		if victim == nil {
 			t.shortages.record(tcpConnections, r.destination)
 			return r
 		}
-		loser = payer.Item
+		loser = victim.Item
 		t.shortages.record(tcpConnections, loser.destination)
 		t.removeLocked(loser)
 	}

@@ -169,7 +169,7 @@ func (u *udpForwarder) open(id flowID, target destination) (*flow, error) {
 // newcomer, or else of the newcomer's own Service. The caller must hold u.mu.
 func (u *udpForwarder) makeRoom(newcomer holder) {
 	path := newcomer.path()
-	loser := u.tracker.Payer(0, path...).Oldest()
+	loser := u.tracker.Victim(0, path...).Oldest()
 	if loser == nil {
 		loser = u.tracker.Heaviest(path...).Oldest()
 	}

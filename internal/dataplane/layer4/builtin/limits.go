@@ -144,7 +144,7 @@ func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 		missingFiles = t.cost.files
 	}
 	for missingFiles > 0 {
-		loser := l.payerLocked(t)
+		loser := l.victimLocked(t)
 		if loser == nil {
 			l.recordLossLocked(t)
 			return losers, false
@@ -161,16 +161,16 @@ func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 	return losers, true
 }
 
-// payerLocked chooses the session to abort when a tenant is at its limit and newcomer needs room. It
+// victimLocked chooses the session to abort when a tenant is at its limit and newcomer needs room. It
 // returns nil if newcomer must be refused instead. Normally, a heavier load balancer or client loses
 // its newest session. A client could avoid that by spreading its sessions over several load
 // balancers, so a client that holds more than any one load balancer (a dominant client) loses first.
-func (l *limiter) payerLocked(newcomer *ticket) *ticket {
-	payer := l.payerByLoadBalancerLocked(newcomer.path())
+func (l *limiter) victimLocked(newcomer *ticket) *ticket {
+	victim := l.victimByLoadBalancerLocked(newcomer.path())
 	dominant := l.dominantClientLocked(newcomer.tenant())
 	switch {
-	case dominant == nil, payer != nil && payer.client() == dominant.client():
-		return payer
+	case dominant == nil, victim != nil && victim.client() == dominant.client():
+		return victim
 	case newcomer.client() == dominant.client():
 		return nil
 	}
@@ -193,20 +193,20 @@ func (l *limiter) dominantClientLocked(tenant holder) *ticket {
 	return newest.Item
 }
 
-// payerByLoadBalancerLocked chooses the session to abort for a newcomer at the tenant's limit: the newest one of the
+// victimByLoadBalancerLocked chooses the session to abort for a newcomer at the tenant's limit: the newest one of the
 // heaviest client of the heaviest load balancer. newcomer is a ticket.path. It returns nil if no client holds clearly
 // more than the newcomer, or if a light client of the newcomer's own load balancer would lose.
-func (l *limiter) payerByLoadBalancerLocked(newcomer []holder) *ticket {
-	payer := l.sessions.Payer(tenantLevels, newcomer...).Newest()
-	if payer == nil {
+func (l *limiter) victimByLoadBalancerLocked(newcomer []holder) *ticket {
+	victim := l.sessions.Victim(tenantLevels, newcomer...).Newest()
+	if victim == nil {
 		return nil
 	}
 
-	path := payer.Item.path()
+	path := victim.Item.path()
 	if slices.Equal(path[:loadBalancerLevels], newcomer[:loadBalancerLevels]) && l.sessions.Held(path...) <= fairshare.LightClient {
 		return nil
 	}
-	return payer.Item
+	return victim.Item
 }
 
 func (l *limiter) countSessions() int {

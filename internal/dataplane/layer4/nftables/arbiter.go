@@ -30,24 +30,24 @@ type arbiter struct {
 	ceilings map[lb.TenantID]int
 }
 
-// contest is a resource that has run out.
-type contest struct {
+// contention is a resource that has run out.
+type contention struct {
 	// resource is for the log.
 	resource string
 	held     holdings
 	// sockets holds the ports at which each user has entries.
 	sockets map[user][]lb.Socket
-	// debts holds the open connections to close. spare is the number of other entries to delete.
-	debts holdings
-	spare int
+	// toEvict holds the open connections to close. spare is the number of other entries to delete.
+	toEvict holdings
+	spare   int
 }
 
-func newContest(resource string) *contest {
-	return &contest{resource: resource, held: holdings{}, sockets: map[user][]lb.Socket{}}
+func newContention(resource string) *contention {
+	return &contention{resource: resource, held: holdings{}, sockets: map[user][]lb.Socket{}}
 }
 
 // add accepts a nil receiver, which stands for a resource that has room.
-func (c *contest) add(u user, at lb.Socket) {
+func (c *contention) add(u user, at lb.Socket) {
 	if c == nil {
 		return
 	}
@@ -57,10 +57,10 @@ func (c *contest) add(u user, at lb.Socket) {
 	}
 }
 
-// round holds the contests that follow one count.
+// round holds the contentions that follow one count.
 type round struct {
-	tenants map[lb.TenantID]*contest
-	paths   map[targetPath]*contest
+	tenants map[lb.TenantID]*contention
+	paths   map[targetPath]*contention
 	// tenantsByMark and owners are copies from the table.
 	tenantsByMark map[mark]lb.TenantID
 	owners        map[lb.Socket]lb.FrontendID
@@ -110,13 +110,13 @@ func (a *arbiter) excesses(usage map[lb.TenantID]dataplane.Usage, overflow int) 
 // their connections to make room for the others. excesses is the number to close for each tenant. settle updates
 // ports.
 func (a *arbiter) settle(excesses map[lb.TenantID]int, ports sourcePortCounter) (blockList, error) {
-	r := &round{tenants: map[lb.TenantID]*contest{}, paths: map[targetPath]*contest{}}
+	r := &round{tenants: map[lb.TenantID]*contention{}, paths: map[targetPath]*contention{}}
 	for id := range excesses {
-		r.tenants[id] = newContest("the tenant's connections")
+		r.tenants[id] = newContention("the tenant's connections")
 	}
 	for path, usage := range ports {
 		if usage.ports >= a.layout.sourcePorts.limit() {
-			r.paths[path] = newContest("the source ports toward " + path.target.String())
+			r.paths[path] = newContention("the source ports toward " + path.target.String())
 		}
 	}
 	if len(r.tenants)+len(r.paths) == 0 {
@@ -140,24 +140,24 @@ func (a *arbiter) settle(excesses map[lb.TenantID]int, ports sourcePortCounter) 
 	for id, c := range r.tenants {
 		clients, crowded := c.held.heaviest()
 		a.refuse(refused, c, clients, crowded)
-		c.debts = c.held.debts(excesses[id])
-		mustClose = mustClose || len(c.debts) > 0
+		c.toEvict = c.held.evictions(excesses[id])
+		mustClose = mustClose || len(c.toEvict) > 0
 	}
 	for path, c := range r.paths {
 		a.shareSourcePorts(refused, c, ports[path])
-		mustClose = mustClose || len(c.debts) > 0 || c.spare > 0
+		mustClose = mustClose || len(c.toEvict) > 0 || c.spare > 0
 	}
 	if !mustClose {
 		return refused, nil
 	}
-	return refused, a.collect(r, ports)
+	return refused, a.evict(r, ports)
 }
 
 // shareSourcePorts decides whom to refuse and how many entries to free when masquerading runs short of source ports
 // toward one target port. A load balancer whose load comes from many light clients is refused only if a lighter load
 // balancer uses the same target port. Otherwise it may use all ports, and the fault SourcePortsExhausted then lets a
 // peer take over.
-func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsage) {
+func (a *arbiter) shareSourcePorts(refused blockList, c *contention, usage *pathUsage) {
 	ranges := a.layout.sourcePorts
 	c.spare = usage.ports - ranges.ceiling()
 	if usage.open < ranges.limit() {
@@ -171,13 +171,13 @@ func (a *arbiter) shareSourcePorts(refused blockList, c *contest, usage *pathUsa
 	usage.isShared = true
 	a.refuse(refused, c, clients, crowded)
 	excess := max(usage.open-ranges.ceiling(), 0)
-	c.debts = c.held.debts(excess)
+	c.toEvict = c.held.evictions(excess)
 	c.spare -= excess
 }
 
 // refuse adds set elements to refused for the result of holdings.heaviest. A heavy client is refused at the ports
 // that it uses. A crowded load balancer, where no few clients cause the load, refuses all clients at its busy ports.
-func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, crowded map[party]bool) {
+func (a *arbiter) refuse(refused blockList, c *contention, clients map[user]bool, crowded map[party]bool) {
 	for u, sockets := range c.sockets {
 		isRefused := clients[u] || crowded[u.loadBalancerParty()]
 		if !isRefused || u.loadBalancer.Name == "" {
@@ -197,18 +197,18 @@ func (a *arbiter) refuse(refused blockList, c *contest, clients map[user]bool, c
 	}
 }
 
-// collect frees the resources that have run out. It closes as many connections of each user as contest.debts says. To
+// evict frees the resources that have run out. It closes as many connections of each user as contention.toEvict says. To
 // free source ports, it also deletes the entries of closed connections and unanswered UDP flows.
-func (a *arbiter) collect(r *round, ports sourcePortCounter) error {
+func (a *arbiter) evict(r *round, ports sourcePortCounter) error {
 	var queue flowQueue
 	err := a.dump(func(f *flow) {
 		u := r.userOf(f)
 		tenant, path := r.tenants[u.tenant()], r.paths[f.path()]
-		paysTenant := f.isOpen() && tenant != nil && tenant.debts.pay(u)
-		paysPath := f.isOpen() && path != nil && path.debts.pay(u)
+		evictForTenant := f.isOpen() && tenant != nil && tenant.toEvict.take(u)
+		evictForPath := f.isOpen() && path != nil && path.toEvict.take(u)
 
 		switch {
-		case paysTenant || paysPath:
+		case evictForTenant || evictForPath:
 			queue.toTerminate = append(queue.toTerminate, f.clone())
 			a.shortages.Record(u.loadBalancer)
 		case path != nil && path.spare > 0 && f.isSpare() && f.delete(a.evictions) == nil:

@@ -103,11 +103,11 @@ func (h holdings) hasLoadBalancerBeside(crowded map[party]bool) bool {
 	return false
 }
 
-// debts returns how many connections each client of a load balancer must lose, so that excess connections are
+// evictions returns how many connections each client of a load balancer must lose, so that excess connections are
 // freed when a limit is reached. Each one comes from the heaviest user of the heaviest party (see parties).
 // The unanswered UDP flows of a party count as one user, so that datagrams from many forged addresses do not
 // make a real client the heaviest.
-func (h holdings) debts(excess int) holdings {
+func (h holdings) evictions(excess int) holdings {
 	if excess <= 0 {
 		return nil
 	}
@@ -122,17 +122,17 @@ func (h holdings) debts(excess int) holdings {
 		tracker.Add(u, held, partyOf(u), pooled, u)
 	}
 
-	debts := holdings{}
+	toEvict := holdings{}
 	for range min(excess, tracker.Held()) {
-		payer := tracker.Heaviest().Oldest()
-		payer.Resize(payer.Amount() - 1)
-		debts[payer.Item]++
+		victim := tracker.Heaviest().Oldest()
+		victim.Resize(victim.Amount() - 1)
+		toEvict[victim.Item]++
 	}
-	return debts
+	return toEvict
 }
 
-// pay reports whether u has a debt, and reduces it by one.
-func (h holdings) pay(u user) bool {
+// take subtracts one connection from u, and reports whether u had any left.
+func (h holdings) take(u user) bool {
 	if h[u] == 0 {
 		return false
 	}

@@ -53,7 +53,7 @@ func TestOnlyHeaviestUsersAreRefused(t *testing.T) {
 func TestHeaviestClientsOfHeaviestLoadBalancerPay(t *testing.T) {
 	first, second := userNumber("web", 1), userNumber("web", 2)
 	held := holdings{first: 60, second: 50, userNumber("web", 3): 5, userNumber("dns", 4): 70}
-	if got := held.debts(30); !maps.Equal(got, holdings{first: 20, second: 10}) {
+	if got := held.evictions(30); !maps.Equal(got, holdings{first: 20, second: 10}) {
 		t.Errorf("got %v", got)
 	}
 }
@@ -66,7 +66,7 @@ func TestUnansweredFlowsOfCrowdPayBeforeRealClient(t *testing.T) {
 		forged.unanswered = true
 		held[forged] = 1
 	}
-	if got := held.debts(50); len(got) != 50 || got[genuine] > 0 {
+	if got := held.evictions(50); len(got) != 50 || got[genuine] > 0 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -62,7 +62,7 @@ func (w *waitingRoom) enter(ctx context.Context, size int) (_ context.Context, l
 	defer w.mu.Unlock()
 
 	for w.taken.Held()+places > maxChecks {
-		displaced := w.taken.Payer(0, path...).Newest()
+		displaced := w.taken.Victim(0, path...).Newest()
 		if displaced == nil {
 			return nil, nil, errTooManyWaiting
 		}
@@ -162,12 +162,12 @@ func (b *timeBudget) leaveQueues(path []user) {
 // only its share of the proxy's processor time. It returns false if ctx ends first. The caller must hold the
 // turn from takeTurn.
 func (b *timeBudget) wait(ctx context.Context) bool {
-	debt := time.Until(b.notBefore)
-	if debt <= 0 {
+	delay := time.Until(b.notBefore)
+	if delay <= 0 {
 		return true
 	}
 	select {
-	case <-time.After(debt):
+	case <-time.After(delay):
 		return true
 	case <-ctx.Done():
 		return false

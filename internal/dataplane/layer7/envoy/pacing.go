@@ -11,17 +11,16 @@ import (
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
-// Envoy keeps each replaced version of a listener, and each removed filter chain, for drainTime. That
-// memory counts as the debt of the tenants that made the change. The debts shrink at a fixed total rate,
-// and a tenant whose debt exceeds its share is paced: its new listeners, and its changes to TLS
-// listeners, wait.
+// Envoy keeps each replaced version of a listener, and each removed filter chain, for drainTime. That retained
+// memory is charged to the tenants that made the change. The charges leak at a fixed total rate, as in a leaky
+// bucket. A tenant whose charge exceeds its share is paced: its new listeners, and its changes to TLS listeners, wait.
 
 const (
 	// drainTime is the default of Envoy's --drain-time-s.
 	drainTime = 10 * time.Minute
 	// pacingInterval is the time between attempts to apply the changes that wait.
 	pacingInterval = 5 * time.Second
-	// drainingFraction is the part of Envoy's memory limit by which the debts shrink in drainTime.
+	// drainingFraction is the part of Envoy's memory limit by which the charges shrink in drainTime.
 	drainingFraction = 1.0 / 8
 
 	// listenerBytes is Envoy's memory for a listener without hosts, rounded up.
@@ -33,49 +32,48 @@ const (
 	parsedCopies = 9
 )
 
-// pacer holds the debts of one Envoy process.
+// pacer tracks the retained memory of one Envoy process.
 type pacer struct {
 	memoryLimit float64
-	debts       map[lb.TenantID]debt
+	retained    map[lb.TenantID]retainedMemory
 	// now is the argument of the last advance.
 	now time.Time
 }
 
-type debt struct {
+type retainedMemory struct {
 	bytes float64
 	// freedAt is when Envoy has freed all of it.
 	freedAt time.Time
 }
 
 func newPacer() *pacer {
-	return &pacer{memoryLimit: defaultMemoryLimit, debts: map[lb.TenantID]debt{}}
+	return &pacer{memoryLimit: defaultMemoryLimit, retained: map[lb.TenantID]retainedMemory{}}
 }
 
 func (p *pacer) charge(tenant lb.TenantID, bytes int) {
-	p.debts[tenant] = debt{bytes: p.debts[tenant].bytes + float64(bytes), freedAt: p.now.Add(drainTime)}
+	p.retained[tenant] = retainedMemory{bytes: p.retained[tenant].bytes + float64(bytes), freedAt: p.now.Add(drainTime)}
 }
 
-// advance moves the pacer's clock to now, and returns the tenants whose listener changes must wait ("paced" tenants).
-// A tenant's debt estimates the memory that Envoy still holds for the listeners and filter chains that it has
-// replaced. All debts shrink equally over time, and a tenant is paced while its debt exceeds its share.
+// advance moves the pacer's clock to now, and returns the tenants whose listener changes must wait.
+// All charges shrink equally over time, and a tenant is paced while its charge exceeds its share.
 func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
 	allowance := p.memoryLimit * drainingFraction
-	repaid := allowance * now.Sub(p.now).Seconds() / drainTime.Seconds()
-	repaidEach := repaid / float64(max(len(p.debts), 1))
+	leaked := allowance * now.Sub(p.now).Seconds() / drainTime.Seconds()
+	leakedEach := leaked / float64(max(len(p.retained), 1))
 	p.now = now
 
-	for tenant, d := range p.debts {
-		d.bytes -= repaidEach
+	for tenant, d := range p.retained {
+		d.bytes -= leakedEach
 		if d.bytes > 0 && now.Before(d.freedAt) {
-			p.debts[tenant] = d
+			p.retained[tenant] = d
 		} else {
-			delete(p.debts, tenant)
+			delete(p.retained, tenant)
 		}
 	}
 
-	share := allowance / float64(len(p.debts)+1) // One share is left for the next tenant.
+	share := allowance / float64(len(p.retained)+1) // One share is left for the next tenant.
 	paced := map[lb.TenantID]bool{}
-	for tenant, d := range p.debts {
+	for tenant, d := range p.retained {
 		if d.bytes > share {
 			paced[tenant] = true
 		}
@@ -83,9 +81,8 @@ func (p *pacer) advance(now time.Time) map[lb.TenantID]bool {
 	return paced
 }
 
-// chargeUpdate adds the memory that Envoy keeps while a replaced TLS listener drains to the debts of the tenants that
-// caused the change. A tenant with too much debt must wait with further changes. next is nil if the listener is
-// removed.
+// chargeUpdate charges the memory that Envoy keeps while a replaced TLS listener drains to the tenants that caused
+// the change. next is nil if the listener is removed.
 func (p *pacer) chargeUpdate(previous, next *listener) {
 	for name, chain := range previous.chains {
 		if next == nil || next.chains[name] == nil {

@@ -110,8 +110,8 @@ func TestSwitchToClassWithOtherTrustedProxiesIsCharged(t *testing.T) {
 
 	applyAndWait(t, f.server, config)
 
-	if owed := f.server.newest().pacer.debts["blue"].bytes; owed != listenerBytes {
-		t.Errorf("got a debt of %.0f bytes, want %d", owed, listenerBytes)
+	if charged := f.server.newest().pacer.retained["blue"].bytes; charged != listenerBytes {
+		t.Errorf("got a charge of %.0f bytes, want %d", charged, listenerBytes)
 	}
 }
 
@@ -156,8 +156,8 @@ func TestPacedPassthroughWildcardDoesNotKeepReservedName(t *testing.T) {
 	if chains := f.names(chainType); len(chains) > 0 {
 		t.Errorf("got the chains %q, want none until the listener refuses the reserved name", chains)
 	}
-	if owed := p.debts["blue"].bytes; owed > 0 {
-		t.Errorf("the listener's owner was charged %.0f bytes for its guest's wildcard", owed)
+	if charged := p.retained["blue"].bytes; charged > 0 {
+		t.Errorf("the listener's owner was charged %.0f bytes for its guest's wildcard", charged)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestNewTrustedProxiesAreChargedToNoTenant(t *testing.T) {
 	config := f.config(host)
 	config.Listeners[1].TrustedProxies = &lb.TrustedProxies{Ranges: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
 	applyAndWait(t, f.server, config)
-	if debts := f.server.newest().pacer.debts; len(debts) > 0 {
-		t.Errorf("got the debts %v, want none", debts)
+	if retained := f.server.newest().pacer.retained; len(retained) > 0 {
+		t.Errorf("got the charges %v, want none", retained)
 	}
 }
