@@ -123,6 +123,8 @@ func (r *Ring) Set(a netip.Addr, relayed bool) {
 	} else {
 		delete(r.addresses, a)
 	}
+
+	// A change that reverts a pending one leaves nothing to write.
 	if _, undone := r.pending[a]; undone {
 		delete(r.pending, a)
 	} else {

@@ -74,10 +74,10 @@ type entry struct {
 type Admission struct {
 	limit   cost
 	entries map[string]*entry
-	// tracker holds all entries, as long as they all fit in any order. Otherwise it is nil, and each change
-	// needs a new decision about all of them.
+	// tracker holds the cost of all entries while isIncremental is true, and is nil otherwise.
 	tracker *tracker
-	stale   bool
+	// stale is true if Decide has work to do.
+	stale bool
 	// withShare counts the entries that must fit into the share of their namespace.
 	withShare int
 	// shared relates the entries that can change each other.
@@ -106,31 +106,50 @@ func (a *Admission) invalidate() {
 	a.stale = true
 }
 
+// isIncremental reports whether all Routes fit in any order. A change then only updates their total cost in
+// a.tracker. Otherwise, Decide must consider all Routes again.
+func (a *Admission) isIncremental() bool { return a.tracker != nil }
+
 // Set adds or updates a Route that competes for the tenant's budget, and Decide then reports the effects. The
-// caller must not modify the Route afterwards. While all Routes fit in any order, a.tracker holds their total
-// cost, and Set only adds this one. Otherwise, Decide must consider all Routes again.
+// caller must not modify the Route afterwards.
 func (a *Admission) Set(c Candidate) {
 	old := a.entries[c.Route.Name]
-	if old != nil && old.Ports == c.Ports && old.Namespace == c.Namespace && reflect.DeepEqual(old.Route, c.Route) {
-		reordered := old.Standing != c.Standing || !old.Created.Equal(c.Created)
-		a.stale = a.stale || reordered && a.tracker == nil
-		a.countShare(old, -1)
-		old.Standing = c.Standing
-		old.Created = c.Created
-		a.countShare(old, 1)
-		if a.tracker != nil && a.sharesMatter(a.tracker) {
-			a.invalidate()
-		}
+	hasSameCost := old != nil && old.Ports == c.Ports && old.Namespace == c.Namespace && reflect.DeepEqual(old.Route, c.Route)
+	if hasSameCost {
+		a.setPriority(old, c.Standing, c.Created)
 		return
 	}
 
 	a.Delete(c.Route.Name)
+	a.add(c)
+}
+
+// setPriority changes a Route's place in the order of admission. That matters only if not all Routes fit, or if
+// the Route must now fit into the share of its namespace.
+func (a *Admission) setPriority(e *entry, standing Standing, created time.Time) {
+	reordered := e.Standing != standing || !e.Created.Equal(created)
+	a.countShare(e, -1)
+	e.Standing = standing
+	e.Created = created
+	a.countShare(e, 1)
+
+	switch {
+	case a.isIncremental() && a.sharesMatter(a.tracker):
+		a.invalidate()
+	case !a.isIncremental() && reordered:
+		a.invalidate()
+	}
+}
+
+// add admits a new Route at once if it affects no other Route and everything still fits. Otherwise, it leaves the
+// Route to Decide.
+func (a *Admission) add(c Candidate) {
 	e := newEntry(c)
 	a.entries[c.Route.Name] = e
 	a.countShare(e, 1)
 	a.shared.count(c.Route, 1)
 
-	if a.tracker == nil || a.shared.involves(c.Route) {
+	if !a.isIncremental() || a.shared.involves(c.Route) {
 		a.invalidate()
 		return
 	}
@@ -164,7 +183,7 @@ func (a *Admission) Delete(name string) {
 	delete(a.entries, name)
 	a.countShare(old, -1)
 
-	if a.tracker == nil || a.shared.involves(old.Route) {
+	if !a.isIncremental() || a.shared.involves(old.Route) {
 		a.invalidate()
 	} else {
 		a.tracker.remove(old.footprint)

@@ -333,7 +333,7 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		d.httpFrontends = append(d.httpFrontends, frontendDelta{name, next.httpFrontends})
 	}
 	d.problems = d.problems || problems
-	d.moveAll(n, name, l.uses, next.uses)
+	d.updateSelections(n, name, l.uses, next.uses)
 	l.outputs = next
 	if l.object == nil {
 		delete(n.loadBalancers, name)

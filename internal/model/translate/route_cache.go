@@ -81,7 +81,7 @@ func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 		d.pools = append(d.pools, poolDelta{current.pools, next.pools})
 	}
 	d.problems = d.problems || !slices.Equal(next.rejected, current.rejected)
-	d.moveAll(n, key, current.uses, next.uses)
+	d.updateSelections(n, key, current.uses, next.uses)
 
 	*current = next
 	if next.object == nil {

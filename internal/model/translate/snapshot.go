@@ -27,46 +27,38 @@ type frontendDelta struct {
 
 type poolDelta struct{ old, next []*lb.Pool }
 
-// moveAll updates the reference counts of cached targets when the named LoadBalancer or Route changes.
-func (d *delta) moveAll(n *namespace, name string, old, next usedSelections) {
+// updateSelections records that the named LoadBalancer or Route now uses the target selections in next instead of
+// those in old. It drops the selections that nothing uses any more.
+func (d *delta) updateSelections(n *namespace, name string, old, next usedSelections) {
 	for _, used := range next {
-		if i := old.index(used.selection); i >= 0 {
-			d.move(n, used.selection, used.selection, name, old[i].families, used.families)
-		} else {
-			d.move(n, nil, used.selection, name, byFamily[bool]{}, used.families)
+		if i := old.index(used.selection); i >= 0 && old[i].families == used.families {
+			continue
 		}
+		used.selection.users[name] = true
+		d.groups = append(d.groups, used.selection)
 	}
+
+	next.countFamilies(1)
+	old.countFamilies(-1)
+
 	for _, used := range old {
-		if next.index(used.selection) < 0 {
-			d.move(n, used.selection, nil, name, used.families, byFamily[bool]{})
+		if next.index(used.selection) >= 0 {
+			continue
 		}
+		delete(used.selection.users, name)
+		d.groups = append(d.groups, used.selection)
+		n.dropIfUnused(used.selection)
 	}
 }
 
-// move updates the reference counts of cached targets when a LoadBalancer changes its selector or
-// IP families.
-func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, has byFamily[bool]) {
-	if from == to && had == has {
-		return
-	}
-	if from != nil {
-		d.groups = append(d.groups, from)
-	}
-	if to != nil {
-		to.users[name] = true
-		d.groups = append(d.groups, to)
-	}
-	for f := range families {
-		if from != nil && had[f] {
-			from.served[f]--
+// countFamilies adds change to each selection's number of users in the IP families in which u uses it.
+func (u usedSelections) countFamilies(change int) {
+	for _, used := range u {
+		for f := range families {
+			if used.families[f] {
+				used.selection.served[f] += change
+			}
 		}
-		if to != nil && has[f] {
-			to.served[f]++
-		}
-	}
-	if from != nil && from != to {
-		delete(from.users, name)
-		n.dropIfUnused(from)
 	}
 }
 

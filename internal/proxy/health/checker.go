@@ -196,7 +196,7 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 		case s.generation != c.generation:
 			c.remove(s)
 		case s.owner != s.address.tenant.id:
-			c.limiter.move(s, c.limiter.addressFor(s.owner, s.Address))
+			c.limiter.reassign(s, c.limiter.addressFor(s.owner, s.Address))
 		}
 	}
 	c.applyBudgets(added, now)

@@ -40,7 +40,7 @@ func (c *Checker) SetFallbacks(id lb.TenantID, fallbacks lb.Fallbacks) {
 
 // checkResult is the outcome of a check and its fallback.
 type checkResult struct {
-	// err is the verdict. healthErr is the result of the health port alone.
+	// err is the overall result. healthErr is the result of the health port alone.
 	err, healthErr error
 	// openPort is a node port that accepted a connection, or 0.
 	openPort uint16

@@ -121,11 +121,13 @@ func (p *limiter) unregister(s *state) {
 	p.prune(s.address)
 }
 
-// move makes probe s, including a running or queued check, count against another tenant's
-// concurrency limit.
-func (p *limiter) move(s *state, to *address) {
-	from, queued := s.address, s.queued
+// reassign makes probe s count against the concurrency limit of another tenant. Tenants can share a probe, and it
+// counts only against its current owner. A running check keeps running, and a queued one joins the new queue.
+func (p *limiter) reassign(s *state, to *address) {
+	from := s.address
+	wasQueued := s.queued
 	p.dequeue(s)
+
 	if s.running {
 		p.addRunning(from, -1)
 		p.addRunning(to, 1)
@@ -133,7 +135,8 @@ func (p *limiter) move(s *state, to *address) {
 	from.probes--
 	p.register(s, to)
 	p.prune(from)
-	if queued {
+
+	if wasQueued {
 		p.enqueue(s)
 	}
 }

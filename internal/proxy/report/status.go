@@ -59,14 +59,16 @@ const (
 	// minRegisterInterval prevents a hot loop if another client keeps deleting or resetting the
 	// Proxy.
 	minRegisterInterval = time.Second
+	// maxStatusAttempts limits how often a status update is tried after conflicts.
+	maxStatusAttempts = 3
 )
 
 // status caches the Proxy object and schedules its status updates.
 type status struct {
 	// object is the Proxy as it was last read or written.
 	object *v1alpha1.Proxy
-	// urgent is true if the next status update is due as soon as pause has passed since the last one
-	// (written). Otherwise it is due lazyStatusDelay after the first unreported change (lazySince).
+	// urgent, lazySince, written and pause determine the result of due. lazySince is the time of the first
+	// unreported change, and written that of the last update.
 	urgent    bool
 	lazySince time.Time
 	written   time.Time
@@ -93,6 +95,18 @@ func (s *status) lazy(now time.Time) {
 	if s.lazySince.IsZero() {
 		s.lazySince = now
 	}
+}
+
+// due returns the time of the next status update. An urgent change is written as soon as the rate limit allows,
+// and other changes after lazyStatusDelay.
+func (s *status) due() (at time.Time, isScheduled bool) {
+	switch {
+	case s.urgent:
+		return s.written.Add(s.pause), true
+	case !s.lazySince.IsZero():
+		return s.lazySince.Add(lazyStatusDelay), true
+	}
+	return time.Time{}, false
 }
 
 // recordWrite sets the delay before the next status update. The delay starts at interval and
@@ -249,38 +263,17 @@ func (s *status) isBackingOff(now time.Time) bool {
 	return s.duplicateID != "" && now.Before(s.backoffUntil)
 }
 
-// writeStatus updates the Proxy status if that is due, and returns when to run next. An urgent change is
-// written as soon as the rate limit allows, and other changes after lazyStatusDelay. After a conflict, it
-// reads the Proxy again, and retries unless that shows a hub restore, a reset or a second process.
+// writeStatus updates the Proxy status if that is due, and returns when to run next.
 func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
-	s := &r.status
 	if r.state == nil || !r.state.FromHub {
 		return time.Time{}, nil
 	}
 	next := r.desiredStatus()
-	if old := &s.object.Status; old.Frontends != next.Frontends || old.Phase != next.Phase || r.reports.statusStale || !sameConditions(old.Conditions, next.Conditions) {
-		s.lazy(now)
-	}
-	if !equality.Semantic.DeepEqual(s.object.Status.Tunnel, next.Tunnel) {
-		s.lazy(now)
-	}
-	if s.object.Status.Fitness != next.Fitness || !slices.Equal(s.object.Status.ImpairedAddresses, next.ImpairedAddresses) {
-		s.urgent = true // External load balancers follow these fields.
-	}
-	if !slices.Equal(s.object.Status.DrainingAddresses, next.DrainingAddresses) {
-		s.lazy(now) // Until then, the Lease must not acknowledge a release that the list lacks.
-	}
-	if r.reports.statusUrgent || !slices.Equal(s.object.Status.UnconfirmedNamespaces, next.UnconfirmedNamespaces) {
-		s.urgent = true
-	}
-	due := time.Time{}
-	if s.urgent {
-		due = s.written.Add(s.pause)
-	} else if !s.lazySince.IsZero() {
-		due = s.lazySince.Add(lazyStatusDelay)
-	}
+	r.scheduleStatus(&next, now)
+
+	due, isScheduled := r.status.due()
 	switch {
-	case !s.urgent && s.lazySince.IsZero():
+	case !isScheduled:
 		// Only the applied resource versions changed. The next Lease renewal reports them, so no status
 		// update is needed.
 		r.publish(next.AppliedResourceVersions)
@@ -288,53 +281,101 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 	case due.After(now):
 		return wake.Earlier(due, r.duplicateExpiry()), nil
 	}
-	for range 3 {
+	return r.updateStatus(ctx, next, now)
+}
+
+// scheduleStatus schedules an update if next differs from the status in the hub in a way that the Lease cannot
+// report.
+func (r *Reporter) scheduleStatus(next *v1alpha1.ProxyStatus, now time.Time) {
+	old := &r.status.object.Status
+
+	// External load balancers follow the fitness and the impaired addresses.
+	isUrgent := r.reports.statusUrgent ||
+		old.Fitness != next.Fitness ||
+		!slices.Equal(old.ImpairedAddresses, next.ImpairedAddresses) ||
+		!slices.Equal(old.UnconfirmedNamespaces, next.UnconfirmedNamespaces)
+	if isUrgent {
+		r.status.urgent = true
+	}
+
+	// Until the draining addresses are written, the Lease must not acknowledge a release that the list lacks.
+	hasChanged := r.reports.statusStale ||
+		old.Phase != next.Phase ||
+		old.Frontends != next.Frontends ||
+		!sameConditions(old.Conditions, next.Conditions) ||
+		!equality.Semantic.DeepEqual(old.Tunnel, next.Tunnel) ||
+		!slices.Equal(old.DrainingAddresses, next.DrainingAddresses)
+	if hasChanged {
+		r.status.lazy(now)
+	}
+}
+
+// updateStatus writes next to the Proxy, and returns when to run next. After a conflict, it reads the Proxy again,
+// and retries unless that shows a hub restore, a reset or a second process with this proxy's name.
+func (r *Reporter) updateStatus(ctx context.Context, next v1alpha1.ProxyStatus, now time.Time) (nextRun time.Time, err error) {
+	s := &r.status
+	for range maxStatusAttempts {
+		s.seq++
 		px := s.object.DeepCopy()
 		px.ManagedFields = nil
-		s.seq++
-		next.Sequence = s.seq
-		next.ObservedGeneration = px.Generation
 		px.Status = next
-		px, err = r.o.Hub.UpdateProxyStatus(ctx, px)
-		switch {
-		case err == nil:
-			if !r.inbox.RecordWrite(r.generation, r.hubUID, px.UID, px.Status.Sequence) {
-				return now, nil // The hub was restored or replaced during the write.
-			}
-			s.object, s.urgent, s.lazySince = px, false, time.Time{}
-			s.recordWrite(time.Now(), time.Duration(r.interval.Load()))
-			if s.duplicateID != "" {
-				s.backoffUntil = now.Add(s.backoff)
-			}
-			r.reports.statusStale, r.reports.statusUrgent = false, false
-			r.publish(next.AppliedResourceVersions)
-			r.self.Updated(r.generation, px)
-			r.o.Metrics.write("written", "status")
-			r.o.Metrics.recordVersions(r.state.Versions)
-			if r.failures > 0 && r.checkpointErr == nil {
-				r.log.Info("resumed reporting to the hub")
-			}
-			return r.duplicateExpiry(), nil
-		case !apierrors.IsConflict(err):
-			return nextRun, r.statusFailed(err)
+		px.Status.Sequence = s.seq
+		px.Status.ObservedGeneration = px.Generation
+
+		written, err := r.o.Hub.UpdateProxyStatus(ctx, px)
+		if err == nil {
+			return r.onStatusWritten(written, next.AppliedResourceVersions, now), nil
 		}
+		if !apierrors.IsConflict(err) {
+			return time.Time{}, r.statusFailed(err)
+		}
+
 		r.o.Metrics.write("conflict", "status")
-		if px, err = r.o.Hub.GetProxy(ctx, r.o.Name); err != nil {
-			return nextRun, r.statusFailed(err)
+		latest, err := r.o.Hub.GetProxy(ctx, r.o.Name)
+		if err != nil {
+			return time.Time{}, r.statusFailed(err)
 		}
-		if px.UID != s.object.UID || px.Status.Sequence < s.object.Status.Sequence {
+		if latest.UID != s.object.UID || latest.Status.Sequence < s.object.Status.Sequence {
 			r.inbox.RequestVerification() // The Proxy was recreated, or the hub was restored or replaced.
-			return nextRun, nil
+			return time.Time{}, nil
 		}
-		r.observeProxy(px, now)
-		if r.hubUID == "" {
+
+		r.observeProxy(latest, now)
+		if mustRegister := r.hubUID == ""; mustRegister {
 			return now, nil
 		}
 		if s.isBackingOff(now) {
 			return s.backoffUntil, nil
 		}
 	}
-	return nextRun, errors.New("updating Proxy status: too many conflicts")
+	return time.Time{}, errors.New("updating Proxy status: too many conflicts")
+}
+
+// onStatusWritten records a successful update, lets the Lease acknowledge applied, and returns when to run next.
+func (r *Reporter) onStatusWritten(px *v1alpha1.Proxy, applied v1alpha1.ResourceVersions, now time.Time) (nextRun time.Time) {
+	if !r.inbox.RecordWrite(r.generation, r.hubUID, px.UID, px.Status.Sequence) {
+		return now // The hub was restored or replaced during the write.
+	}
+
+	s := &r.status
+	s.object = px
+	s.urgent = false
+	s.lazySince = time.Time{}
+	s.recordWrite(time.Now(), time.Duration(r.interval.Load()))
+	if s.duplicateID != "" {
+		s.backoffUntil = now.Add(s.backoff)
+	}
+	r.reports.statusStale = false
+	r.reports.statusUrgent = false
+
+	r.publish(applied)
+	r.self.Updated(r.generation, px)
+	r.o.Metrics.write("written", "status")
+	r.o.Metrics.recordVersions(r.state.Versions)
+	if r.failures > 0 && r.checkpointErr == nil {
+		r.log.Info("resumed reporting to the hub")
+	}
+	return r.duplicateExpiry()
 }
 
 func (r *Reporter) statusFailed(err error) error {

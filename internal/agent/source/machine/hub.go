@@ -25,11 +25,15 @@ type Hub interface {
 	// PauseReason returns the reason why writes to the management cluster are paused, or "" if they are
 	// not.
 	PauseReason() string
-	// ObserveTargets returns a function that reports the hub's view of g.Spec.Targets[at], such as
-	// whether it is drained. The since callback must return the generation of g in which a target
-	// last changed.
-	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) targetstate.TargetObservation, error)
+	// ObserveTargets returns the hub's view of the targets of a group, such as whether they are drained.
+	ObserveTargets(ctx context.Context, group *v1alpha1.TargetGroup, changedIn ChangeGeneration) (TargetObserver, error)
 }
+
+// ChangeGeneration returns the generation of a TargetGroup in which a target last changed.
+type ChangeGeneration = func(*v1alpha1.Target) int64
+
+// TargetObserver returns the hub's view of the target with an index in a TargetGroup's spec.targets.
+type TargetObserver = func(index int) targetstate.TargetObservation
 
 // SetupFunc adds the Machine and Cluster controllers to mgr. Calling wake makes those controllers
 // reconcile a LoadBalancer.
@@ -39,13 +43,13 @@ type SetupFunc func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedNam
 const hubReadTimeout = 2 * time.Second
 
 // unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
-// "" if it can. have is the hub's copy of l, or nil if there is none.
-func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
-	if !IsReconciled(have) {
+// "" if it can. hubLB is the hub's copy of l, or nil if there is none.
+func (r *adapter) unverifiedReason(l, hubLB *clusterv1.LoadBalancer) string {
+	if !IsReconciled(hubLB) {
 		return "the manager in the hub has not reconciled the LoadBalancer yet"
 	}
-	if yes, _ := r.proxied(have.Spec.ClassName); !yes {
-		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so the agent cannot confirm that Machines are drained", have.Spec.ClassName)
+	if yes, _ := r.proxied(hubLB.Spec.ClassName); !yes {
+		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so the agent cannot confirm that Machines are drained", hubLB.Spec.ClassName)
 	}
 	if recorded := l.Annotations[clusterv1.HubUIDAnnotation]; r.HubUID != "" && recorded != r.HubUID {
 		return "the hub was replaced, and the new hub's proxies do not serve this LoadBalancer yet"
@@ -65,59 +69,67 @@ func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) s
 	}
 	readCtx, cancel := context.WithTimeout(ctx, apiretry.RequestTimeout)
 	defer cancel()
-	have, err := r.loadBalancer(readCtx, Key(l), r.HubLive)
+	hubLB, err := r.loadBalancer(readCtx, Key(l), r.HubLive)
 	r.breaker.record(readCtx.Err())
 	if err != nil {
 		return unreachable
 	}
-	return UnverifiedReason(l, have, r.HubUID)
+	return UnverifiedReason(l, hubLB, r.HubUID)
 }
 
 // ObserveTargets implements Hub. It returns a function that reports the health or drain progress of each target
-// of g, according to the hub's copy of g. The Machine controllers of a management cluster block a Machine's
-// deletion until it reports the target as drained. If the hub's cache has not synced, it reports a reason to
-// wait instead of an error.
-func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) targetstate.TargetObservation, error) {
-	of, n, ok := ParseLocalGroup(g)
+// of a TargetGroup, according to the group's copy in the hub. The Machine controllers of a management cluster block
+// a Machine's deletion until it reports the target as drained.
+func (r *adapter) ObserveTargets(ctx context.Context, group *v1alpha1.TargetGroup, changedIn ChangeGeneration) (TargetObserver, error) {
+	lbKey, groupNumber, ok := ParseLocalGroup(group)
 	if !ok {
-		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", g.Namespace, g.Name)
+		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", group.Namespace, group.Name)
 	}
-	l := &clusterv1.LoadBalancer{}
-	if err := r.Tenant.Get(ctx, of, l); client.IgnoreNotFound(err) != nil {
-		return nil, fmt.Errorf("reading LoadBalancer %s: %w", of, err)
+	localLB := &clusterv1.LoadBalancer{}
+	if err := r.Tenant.Get(ctx, lbKey, localLB); client.IgnoreNotFound(err) != nil {
+		return nil, fmt.Errorf("reading LoadBalancer %s: %w", lbKey, err)
 	}
-	// Time out if the hub cache has not synced, so that the caller can continue with its other work.
+
+	// A read blocks until the hub's cache has synced. Give up early, so that the caller can do its other work.
 	readCtx, cancel := context.WithTimeout(ctx, hubReadTimeout)
 	defer cancel()
-	have, in, err := r.hubCopies(readCtx, of, n)
-	if err != nil {
-		if ctx.Err() != nil || readCtx.Err() == nil {
-			return nil, err
-		}
-		return func(int) targetstate.TargetObservation {
-			return targetstate.TargetObservation{Observer: ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
-		}, nil
+	hubLB, hubGroup, err := r.hubCopies(readCtx, lbKey, groupNumber)
+	timedOut := readCtx.Err() != nil && ctx.Err() == nil
+	if err != nil && timedOut {
+		return waitForHub, nil
 	}
-	unverified := r.unverifiedReason(l, have)
-	return func(at int) targetstate.TargetObservation {
-		return Observe(g, at, in, since(&g.Spec.Targets[at]), unverified)
+	if err != nil {
+		return nil, err
+	}
+
+	unverified := r.unverifiedReason(localLB, hubLB)
+	return func(index int) targetstate.TargetObservation {
+		generation := changedIn(&group.Spec.Targets[index])
+		return Observe(group, index, hubGroup, generation, unverified)
 	}, nil
+}
+
+// waitForHub is the TargetObserver while the hub's cache has not synced.
+func waitForHub(int) targetstate.TargetObservation {
+	return targetstate.TargetObservation{Observer: ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
 }
 
 // hubCopies returns the hub's copies of a LoadBalancer and of one of its TargetGroups. Either may
 // be nil.
-func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup, error) {
-	have, err := r.loadBalancer(ctx, of, r.Hub)
+func (r *adapter) hubCopies(ctx context.Context, lbKey syncer.Key, groupNumber int) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup, error) {
+	hubLB, err := r.loadBalancer(ctx, lbKey, r.Hub)
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(hubname.MirrorGroup(hubname.Mirror(of), number)))
-	if g != nil && !owns(of, g) {
-		g = nil
+
+	groupName := hubname.MirrorGroup(hubname.Mirror(lbKey), groupNumber)
+	hubGroup, err := syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(groupName))
+	if hubGroup != nil && !owns(lbKey, hubGroup) {
+		hubGroup = nil
 	}
-	return have, g, err
+	return hubLB, hubGroup, err
 }
 
-func (r *adapter) loadBalancer(ctx context.Context, of syncer.Key, from client.Reader) (*clusterv1.LoadBalancer, error) {
-	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(hubname.Mirror(of)))
+func (r *adapter) loadBalancer(ctx context.Context, key syncer.Key, from client.Reader) (*clusterv1.LoadBalancer, error) {
+	return syncer.Get[*clusterv1.LoadBalancer](ctx, from, r.HubKey(hubname.Mirror(key)))
 }

@@ -204,7 +204,7 @@ func (d *Dataplane) relayReplies(f *flow) {
 	defer func() {
 		f.abort()
 		f.socket.flowEnded(f)
-		d.limiter.leave(&f.ticket)
+		d.limiter.releaseSession(&f.ticket)
 		d.flows.Add(-1)
 		d.flowsOf(f.front.id.Tenant).remove(f)
 		f.front.metrics.flows.Dec()

@@ -118,7 +118,7 @@ func (l *limiter) fitsLocked(id lb.TenantID, c cost) bool {
 	return c.files <= l.freeLocked(t) && (c.connections == 0 || t.connections < dataplane.ConnectionLimit(t.limits, math.MaxInt))
 }
 
-// admit charges a connection or flow to its tenant until leave is called. If the tenant is at its limit, admit
+// admit charges a connection or flow to its tenant until releaseSession is called. If the tenant is at its limit, admit
 // aborts the sessions of a heavier load balancer or client to make room, or else returns false.
 func (l *limiter) admit(t *ticket) bool {
 	if l.disabled {
@@ -150,7 +150,7 @@ func (l *limiter) exchange(t *ticket) (losers []*ticket, admitted bool) {
 			return losers, false
 		}
 		l.recordLossLocked(loser)
-		l.leaveLocked(loser)
+		l.releaseSessionLocked(loser)
 		losers = append(losers, loser)
 		missingFiles -= loser.cost.files
 	}
@@ -234,26 +234,28 @@ func (l *limiter) recordLossLocked(t *ticket) {
 	l.shortages.Record(t.loadBalancer())
 }
 
-// leave does nothing if the session has already made room for another.
-func (l *limiter) leave(t *ticket) {
+// releaseSession undoes admit when a connection or flow ends. It does nothing if the limiter has already evicted the
+// session to make room for another.
+func (l *limiter) releaseSession(t *ticket) {
 	if l.disabled {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leaveLocked(t)
+	l.releaseSessionLocked(t)
 }
 
-// leaveLocked returns the file descriptors and the connection of a session to its tenant's allowance. It does nothing
-// if they were returned before.
-func (l *limiter) leaveLocked(t *ticket) {
+// releaseSessionLocked implements releaseSession. The caller must hold l.mu.
+func (l *limiter) releaseSessionLocked(t *ticket) {
 	if t.entry == nil {
 		return
 	}
 	t.entry.Remove()
 	t.clientEntry.Remove()
 	t.entry, t.clientEntry = nil, nil
-	l.storeLocked(t.port.Tenant, l.tenants[t.port.Tenant], cost{-t.cost.files, -t.cost.connections})
+
+	refund := cost{files: -t.cost.files, connections: -t.cost.connections}
+	l.storeLocked(t.port.Tenant, l.tenants[t.port.Tenant], refund)
 }
 
 // charge charges c to a tenant regardless of its limits.
@@ -364,6 +366,6 @@ func (d *Dataplane) serveWithinLimit(l *listener, fd int, from unix.Sockaddr) {
 	d.running.Add(1)
 	go func() {
 		d.serve(l, c)
-		d.limiter.leave(t)
+		d.limiter.releaseSession(t)
 	}()
 }

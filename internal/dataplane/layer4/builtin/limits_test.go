@@ -98,7 +98,7 @@ func TestHeaviestUserMakesRoomAtTenantLimit(t *testing.T) {
 		}
 
 		for _, each := range append(noisy, newcomer) {
-			l.leave(each)
+			l.releaseSession(each)
 		}
 		if l.files != 0 || l.sessions.Held() != 0 {
 			t.Errorf("%s: %d files are still charged", name, l.files)

@@ -233,7 +233,7 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort) *flow {
 	default:
 		f.target = d.connect(f, client, config.pool)
 		if f.target == nil {
-			d.limiter.leave(&f.ticket)
+			d.limiter.releaseSession(&f.ticket)
 		}
 	}
 	if f.target == nil {

@@ -139,31 +139,36 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 	if status.Unchanged {
 		return nil
 	}
-	l, next := in.LoadBalancer, in.LoadBalancer.DeepCopy()
+	old := in.LoadBalancer
+	next := old.DeepCopy()
 	next.Status = backend.Describe(in, status)
-	if status.Postpone != nil && !equality.Semantic.DeepEqual(l.Status, next.Status) && status.Postpone() {
+	if status.Postpone != nil && !equality.Semantic.DeepEqual(old.Status, next.Status) && status.Postpone() {
 		return nil
 	}
-	wrote, err := kube.PatchStatusWithLock(ctx, r.Client, l, next)
+
+	wrote, err := kube.PatchStatusWithLock(ctx, r.Client, old, next)
 	if err != nil {
-		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return fmt.Errorf("LoadBalancer %s/%s: %w", old.Namespace, old.Name, err)
 	}
-	if next.ResourceVersion != l.ResourceVersion {
-		r.superseded.Store(in.Ref(), l.ResourceVersion)
+	if next.ResourceVersion != old.ResourceVersion {
+		r.superseded.Store(in.Ref(), old.ResourceVersion)
 	}
 	if status.Written != nil {
 		status.Written()
 	}
+
 	reason := readyReason(&next.Status)
 	r.Metrics.state(in.Ref(), reason)
-	if wrote {
-		r.warnIfRenumbered(l, next)
-	}
-	if !wrote || reason == readyReason(&l.Status) {
+	if !wrote {
 		return nil
 	}
+	r.warnIfRenumbered(old, next)
+	if reason == readyReason(&old.Status) {
+		return nil
+	}
+
 	if !status.AlreadyProgrammed && meta.IsStatusConditionTrue(next.Status.Conditions, clusterv1.ConditionProgrammed) {
-		r.Metrics.programmed(r.Now().Sub(l.CreationTimestamp.Time)) //wallclock: only feeds a metric
+		r.Metrics.programmed(r.Now().Sub(old.CreationTimestamp.Time)) //wallclock: only feeds a metric
 	}
 	r.recordEvent(next, reason)
 	return nil

@@ -23,8 +23,8 @@ const (
 	failureThreshold = 2
 )
 
-// probeSubject identifies the probed object. Earlier results are discarded when it changes.
-type probeSubject struct {
+// probedObject identifies the probed object. Earlier results are discarded when it changes.
+type probedObject struct {
 	uid        types.UID
 	generation int64
 	cluster    types.UID
@@ -46,7 +46,7 @@ type prober struct {
 }
 
 type probeState struct {
-	subject     probeSubject
+	object      probedObject
 	result      *ProbeResult // The result to report. It is nil until there is one.
 	retriesLeft int          // The number of transient failures that will still be ignored.
 	due         time.Time
@@ -63,13 +63,13 @@ func newProber(enqueue func(types.NamespacedName)) *prober {
 // available is the ExternalControlPlane's current Available condition. If it is true and the very
 // first probe fails transiently, poll ignores that failure, so that a controller restart does not
 // make the condition flap.
-func (r *prober) poll(key types.NamespacedName, subj probeSubject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
+func (r *prober) poll(key types.NamespacedName, object probedObject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := r.states[key]
-	if x == nil || x.subject != subj {
+	if x == nil || x.object != object {
 		r.drop(key)
-		x = &probeState{subject: subj}
+		x = &probeState{object: object}
 		if available {
 			x.retriesLeft = failureThreshold - 1
 		}

@@ -20,21 +20,21 @@ type proberFixture struct {
 	mu        sync.Mutex
 	answer    map[string]func(context.Context) *ProbeResult
 	probes    map[string]int
-	subjects  map[string]probeSubject
+	subjects  map[string]probedObject
 	available map[string]bool // The initial Available condition of each control plane.
 }
 
 func newProberFixture(t *testing.T) *proberFixture {
-	x := &proberFixture{t: t, answer: map[string]func(context.Context) *ProbeResult{}, probes: map[string]int{}, subjects: map[string]probeSubject{}, available: map[string]bool{}}
+	x := &proberFixture{t: t, answer: map[string]func(context.Context) *ProbeResult{}, probes: map[string]int{}, subjects: map[string]probedObject{}, available: map[string]bool{}}
 	x.prober = newProber(func(key types.NamespacedName) { x.poll(key.Name) })
 	return x
 }
 
 func (x *proberFixture) poll(name string) *ProbeResult {
 	x.mu.Lock()
-	subj, shown := x.subjects[name], x.available[name]
+	object, shown := x.subjects[name], x.available[name]
 	x.mu.Unlock()
-	result, again := x.prober.poll(types.NamespacedName{Name: name}, subj, shown, func(ctx context.Context) *ProbeResult {
+	result, again := x.prober.poll(types.NamespacedName{Name: name}, object, shown, func(ctx context.Context) *ProbeResult {
 		x.mu.Lock()
 		x.probes[name]++
 		answer := x.answer[name]
@@ -177,7 +177,7 @@ func TestProber(t *testing.T) {
 			x.set("a", hangs)
 			x.poll("a")
 			x.count("a")
-			x.subjects["a"] = probeSubject{generation: 2}
+			x.subjects["a"] = probedObject{generation: 2}
 			x.set("a", returns(reasonAvailable))
 			x.poll("a")
 			x.expectAfter(0, "a", reasonAvailable)

@@ -91,9 +91,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		applyResult(next, failure(controlplanev1.ReasonWaitingForCluster, "No Cluster owns this ExternalControlPlane: reference it in a Cluster's spec.controlPlaneRef."))
 		return reconcile.Result{}, r.updateStatus(ctx, o, next)
 	}
-	subj := probeSubject{uid: o.UID, generation: o.Generation, cluster: cluster.GetUID()}
+	object := probedObject{uid: o.UID, generation: o.Generation, cluster: cluster.GetUID()}
 	available := meta.IsStatusConditionTrue(o.Status.Conditions, controlplanev1.ConditionAvailable)
-	result, requeue := r.prober.poll(req.NamespacedName, subj, available, func(ctx context.Context) *ProbeResult {
+	result, requeue := r.prober.poll(req.NamespacedName, object, available, func(ctx context.Context) *ProbeResult {
 		return r.probe(ctx, o.Namespace, cluster.GetName())
 	})
 	if result != nil {
