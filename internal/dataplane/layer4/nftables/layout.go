@@ -7,10 +7,10 @@ import (
 	"net/netip"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"golang.org/x/sys/unix"
 )
 

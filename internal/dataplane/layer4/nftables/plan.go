@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 

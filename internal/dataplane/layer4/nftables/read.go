@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )

@@ -3,9 +3,9 @@ package nftables
 import (
 	"net/netip"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"golang.org/x/sys/unix"
 )
 

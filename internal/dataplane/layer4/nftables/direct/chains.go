@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"golang.org/x/sys/unix"

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"github.com/vishvananda/netlink"
 )

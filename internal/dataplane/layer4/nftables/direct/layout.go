@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/portcount"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"golang.org/x/sys/unix"
 )
