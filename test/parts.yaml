@@ -108,7 +108,7 @@ long:
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
   packages: [test/simulated/announce]
   covers: [internal/announce, internal/proxy/monitor, internal/dataplane/layer4/nftables/direct, internal/dataplane/host/returnpath,
-    internal/dataplane/netfilter/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
+    internal/dataplane/host/handshake, internal/dataplane/segment, internal/manager/controller/externallb]
 - name: dataplane
   about: Clients and Services that use up connections, source ports and kernel memory
   needs: [nft, conntrack, ip]

@@ -2,7 +2,7 @@ package hybrid
 
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/handshake"
+	"fairlead.dev/fairlead/internal/dataplane/host/handshake"
 	"fairlead.dev/fairlead/internal/model/lb"
 )
 
