@@ -91,6 +91,16 @@ linters:
             - fairlead.dev/fairlead/internal/dns
           deny:
             - pkg: fairlead.dev/fairlead/internal
+        netfilter:
+          files:
+            - "${base-path}/internal/netfilter/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/util
+            - fairlead.dev/fairlead/internal/model/lb
+            - fairlead.dev/fairlead/internal/netfilter
+          deny:
+            - pkg: fairlead.dev/fairlead/internal
         dataplane:
           files:
             - "${base-path}/internal/dataplane/**"
@@ -100,6 +110,7 @@ linters:
             - fairlead.dev/fairlead/internal/model/budget
             - fairlead.dev/fairlead/internal/model/lb
             - fairlead.dev/fairlead/internal/model/regex
+            - fairlead.dev/fairlead/internal/netfilter
             - fairlead.dev/fairlead/internal/telemetry$
             - fairlead.dev/fairlead/internal/dataplane
           deny:
@@ -113,7 +124,7 @@ linters:
             - fairlead.dev/fairlead/internal/model/lb
             - fairlead.dev/fairlead/internal/model/tunneladdr
             - fairlead.dev/fairlead/internal/dataplane/fairshare
-            - fairlead.dev/fairlead/internal/dataplane/netfilter
+            - fairlead.dev/fairlead/internal/netfilter
             - fairlead.dev/fairlead/internal/dataplane/socketmem
             - fairlead.dev/fairlead/internal/tunnel
           deny:
@@ -142,6 +153,7 @@ linters:
             - fairlead.dev/fairlead/internal/util
             - fairlead.dev/fairlead/internal/model
             - fairlead.dev/fairlead/internal/kube
+            - fairlead.dev/fairlead/internal/netfilter
             - fairlead.dev/fairlead/internal/dataplane
             - fairlead.dev/fairlead/internal/proxy
             - fairlead.dev/fairlead/internal/announce
@@ -248,6 +260,7 @@ linters:
         without-kubernetes:
           files:
             - "${base-path}/internal/dataplane/**"
+            - "${base-path}/internal/netfilter/**"
             - "${base-path}/internal/proxy/health/**"
             - "${base-path}/internal/proxy/resolve/**"
             - "${base-path}/internal/tunnel/*.go"
@@ -274,13 +287,13 @@ linters:
         nftables-encoder:
           files:
             - "${base-path}/internal/**"
-            - "!${base-path}/internal/dataplane/netfilter/nft/**"
+            - "!${base-path}/internal/netfilter/nft/**"
           deny:
             - pkg: github.com/google/nftables
             - pkg: sigs.k8s.io/knftables
         nftables-expressions:
           files:
-            - "${base-path}/internal/dataplane/netfilter/nft/**"
+            - "${base-path}/internal/netfilter/nft/**"
           deny:
             - pkg: github.com/google/nftables$
         # Only package app names data plane implementations.

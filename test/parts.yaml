@@ -35,7 +35,7 @@ e2e:
   - internal/dataplane/host/hostaddr
   - internal/dataplane/host/hostports
   - internal/dataplane/host/returnpath
-  - internal/dataplane/netfilter/nl
+  - internal/netfilter/nl
   - internal/dataplane/layer4/nftables
   - internal/announce/relay
   - internal/tunnel/server
@@ -102,7 +102,8 @@ long:
   packages: [test/simulated/soak]
   tests: RandomSoak
   estimatedMinutes: 13
-  covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/announce, internal/tunnel]
+  covers: [internal/agent, internal/dataplane, internal/manager, internal/model, internal/proxy, internal/announce, internal/tunnel,
+    internal/netfilter]
 - name: announce
   about: Address conflicts, and failover with BGP, BFD, several NICs and path tests
   needs: [build, kube, nft, conntrack, ip, bird, vtysh, envoy, pgrep]
@@ -140,7 +141,7 @@ long:
   estimatedMinutes: 25
   needs: [build, kube, kernel]
   packages: [test/simulated/kernel]
-  covers: [internal/dataplane/layer4/nftables, internal/dataplane/layer4/nftables/direct, internal/dataplane/netfilter, internal/dataplane/host]
+  covers: [internal/dataplane/layer4/nftables, internal/dataplane/layer4/nftables/direct, internal/netfilter, internal/dataplane/host]
 - name: cgroup-v2
   about: Stalled transfers under cgroup v2, which charges Envoy for its sockets, in QEMU
   estimatedMinutes: 20
@@ -478,7 +479,7 @@ long:
   about: The unit tests and nftables under the race detector
   function: race_unit
   estimatedMinutes: 30
-  covers: &race [internal/dataplane, internal/proxy, internal/announce, internal/tunnel, internal/telemetry, test/framework]
+  covers: &race [internal/dataplane, internal/netfilter, internal/proxy, internal/announce, internal/tunnel, internal/telemetry, test/framework]
 - name: race-integration
   about: The integration tests and the demo's tour under the race detector
   function: race_integration

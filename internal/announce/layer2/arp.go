@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"github.com/mdlayher/arp"
 	"github.com/mdlayher/ethernet"
 )

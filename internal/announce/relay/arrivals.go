@@ -1,7 +1,7 @@
 package relay
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 

@@ -3,7 +3,7 @@ package relay
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // A host that is missing from the ring may be alive: it may have paused, or this host may be the one that

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/internal/util/deadpeer"
 	"golang.org/x/sys/unix"
 )

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter"
 	"golang.org/x/sys/unix"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/internal/tunnel"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // A SYN follows its conntrack entry to the lane that was selected when the entry was created. After a failover,

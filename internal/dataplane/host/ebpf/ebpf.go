@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )

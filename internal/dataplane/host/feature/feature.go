@@ -10,8 +10,8 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

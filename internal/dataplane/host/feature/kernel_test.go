@@ -5,7 +5,7 @@ package feature
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"golang.org/x/sys/unix"
 )

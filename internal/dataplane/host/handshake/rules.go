@@ -3,7 +3,7 @@ package handshake
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

@@ -2,8 +2,8 @@ package hostports
 
 import (
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // Handshakes implements dataplane.HandshakeCounter for all listeners with a private port.

@@ -12,9 +12,9 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
 	"fairlead.dev/fairlead/internal/dataplane/host/handshake"
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 const tablePrefix = "fairlead_ports_"

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 

@@ -1,8 +1,8 @@
 package hostports
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // xtablesLayout describes the table that protects wildcard sockets on a kernel without nft_socket. The

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostaddr"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/fairshare"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // arbiter makes the heaviest users pay when a tenant is at its connection limit, or when the source ports

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // owner is the object that an nftables set element was generated from. It is used to trace a kernel

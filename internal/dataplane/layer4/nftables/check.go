@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // These problem reasons must match the condition reasons in the API.

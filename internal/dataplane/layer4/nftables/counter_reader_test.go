@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"golang.org/x/sys/unix"
 )

@@ -8,8 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/internal/telemetry"
 )
 

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // kernelTable reads and writes the table in the kernel. It owns the state that tells this process's

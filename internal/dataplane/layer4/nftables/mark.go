@@ -1,6 +1,6 @@
 package nftables
 
-import "fairlead.dev/fairlead/internal/dataplane/netfilter"
+import "fairlead.dev/fairlead/internal/netfilter"
 
 // mark is a conntrack mark (ct mark). It identifies a connection as Fairlead's, and holds flags and
 // the ID of the slot table (the map from client hash to target) that routed the connection:

@@ -9,8 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/direct"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // Name identifies this data plane in flags, status reports and metrics.

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"fairlead.dev/fairlead/internal/dataplane/host/hostports"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter"
 )
 
 const (

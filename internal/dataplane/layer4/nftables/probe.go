@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/dataplane/segment"
+	"fairlead.dev/fairlead/internal/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 

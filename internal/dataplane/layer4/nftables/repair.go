@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 const (

@@ -3,9 +3,9 @@ package nftables
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // commentPrefix starts the comment that identifies an nftables table as Fairlead's. A hash of the

@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 )

@@ -3,8 +3,8 @@ package nftables
 import (
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // splitSeed differs from hashSeed, so that the choice of a target is independent of the choice of

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"golang.org/x/sys/unix"
 )
 

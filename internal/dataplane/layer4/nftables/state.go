@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // The types in this file hold both desired and actual state. The want fields are computed from the

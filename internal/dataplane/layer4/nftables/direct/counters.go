@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/internal/telemetry"
 	"golang.org/x/sys/unix"
 )

@@ -2,8 +2,8 @@ package direct
 
 import (
 	"fairlead.dev/fairlead/internal/dataplane/fairshare"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 func hasMarkBit(bit mark) nft.Rule { return nft.PacketMark().HasAny(bit.bytes()...) }

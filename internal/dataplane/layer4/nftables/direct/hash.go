@@ -5,8 +5,8 @@ import (
 	"math/bits"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 )
 
 // slotOf returns the slot that the rules compute for a client.

@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // settleDelay is how long the new node of a slot is pending. It covers a handshake with a retransmission.

@@ -12,8 +12,8 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/layer4/nftables/portcount"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"github.com/vishvananda/netlink"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nft"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"golang.org/x/sys/unix"
 )
 

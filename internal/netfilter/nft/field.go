@@ -2,7 +2,7 @@ package nft
 
 import (
 	"encoding/binary"
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )

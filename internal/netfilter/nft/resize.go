@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 // AllElements is like Elements, but visits no element twice, and returns nl.ErrInterrupted if it may

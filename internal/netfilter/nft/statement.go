@@ -1,7 +1,7 @@
 package nft
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 	"time"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 	"fairlead.dev/fairlead/test/framework/netns"
 	"golang.org/x/sys/unix"
 )

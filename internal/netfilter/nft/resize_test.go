@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/netfilter/nl"
+	"fairlead.dev/fairlead/internal/netfilter/nl"
 )
 
 func TestCollectRepeatsDumpWithDuplicates(t *testing.T) {
