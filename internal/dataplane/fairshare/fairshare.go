@@ -11,7 +11,7 @@ import (
 	"net"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/util/fairuse"
 )
 
 // LightClient is the number of connections or flows up to which a client is not singled out.
@@ -85,21 +85,21 @@ func (l *Tracker[K, T]) Held(prefix ...K) int {
 }
 
 // Room returns how much more the holder at path may take of a resource that cannot be taken back. At each
-// level, a holder gets dataplane.TenantShare of what its siblings leave.
+// level, a holder gets fairuse.Share of what its siblings leave.
 func (l *Tracker[K, T]) Room(capacity int, path ...K) int {
 	room := capacity - l.Held()
 	for depth := range path {
 		held := l.Held(path[:depth+1]...)
-		capacity = dataplane.TenantShare(capacity, l.Held(path[:depth]...)-held)
+		capacity = fairuse.Share(capacity, l.Held(path[:depth]...)-held)
 		room = min(room, capacity-held)
 	}
 	return max(room, 0)
 }
 
-// IsAboveShare reports whether a top-level holder has more than dataplane.TenantShare of what the others leave.
+// IsAboveShare reports whether a top-level holder has more than fairuse.Share of what the others leave.
 func (l *Tracker[K, T]) IsAboveShare(capacity int, key K) bool {
 	held := l.Held(key)
-	return held > dataplane.TenantShare(capacity, l.Held()-held)
+	return held > fairuse.Share(capacity, l.Held()-held)
 }
 
 // Heaviest follows the heaviest holders down from a prefix of a path. It returns no entries if there is none.
