@@ -123,7 +123,6 @@ linters:
             - fairlead.dev/fairlead/internal/util
             - fairlead.dev/fairlead/internal/model/lb
             - fairlead.dev/fairlead/internal/model/tunneladdr
-            - fairlead.dev/fairlead/internal/dataplane/fairshare
             - fairlead.dev/fairlead/internal/netfilter
             - fairlead.dev/fairlead/internal/dataplane/socketmem
             - fairlead.dev/fairlead/internal/tunnel

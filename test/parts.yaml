@@ -114,7 +114,7 @@ long:
   about: Clients and Services that use up connections, source ports and kernel memory
   needs: [nft, conntrack, ip]
   packages: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables]
-  covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables, internal/dataplane/fairshare,
+  covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables, internal/util/fairshare,
     internal/dataplane/socketmem]
 - name: http
   about: HTTP timeouts

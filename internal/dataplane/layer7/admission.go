@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 // minClientShare is the number of connections that a client keeps even if the proxy is full.

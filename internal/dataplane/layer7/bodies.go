@@ -3,8 +3,8 @@ package layer7
 import (
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 // A Server reports how many bytes of a buffered body it has received, but not how much memory they take. Envoy can

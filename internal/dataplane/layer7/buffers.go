@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 // A transfer whose receiver is slower than its sender fills the buffers between them. The kernel enlarges

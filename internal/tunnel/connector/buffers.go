@@ -3,7 +3,7 @@ package connector
 import (
 	"sync"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 const (

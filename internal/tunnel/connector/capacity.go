@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 	"golang.org/x/sys/unix"
 )
 

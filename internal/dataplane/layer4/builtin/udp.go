@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/netfilter/nft"
 	"fairlead.dev/fairlead/internal/netfilter/nl"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 // arbiter makes the heaviest users pay when a tenant is at its connection limit, or when the source ports

@@ -3,8 +3,8 @@ package nftables
 import (
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 // user is a client of a load balancer. Each protocol counts separately, because anyone can forge the source of

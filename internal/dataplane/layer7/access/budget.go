@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 const (

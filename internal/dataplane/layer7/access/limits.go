@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/model/lb"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 const (

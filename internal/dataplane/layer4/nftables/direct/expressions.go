@@ -1,9 +1,9 @@
 package direct
 
 import (
-	"fairlead.dev/fairlead/internal/dataplane/fairshare"
 	"fairlead.dev/fairlead/internal/netfilter"
 	"fairlead.dev/fairlead/internal/netfilter/nft"
+	"fairlead.dev/fairlead/internal/util/fairshare"
 )
 
 func hasMarkBit(bit mark) nft.Rule { return nft.PacketMark().HasAny(bit.bytes()...) }
