@@ -124,7 +124,6 @@ linters:
             - fairlead.dev/fairlead/internal/model/lb
             - fairlead.dev/fairlead/internal/model/tunneladdr
             - fairlead.dev/fairlead/internal/netfilter
-            - fairlead.dev/fairlead/internal/dataplane/socketmem
             - fairlead.dev/fairlead/internal/tunnel
           deny:
             - pkg: fairlead.dev/fairlead/internal

@@ -115,7 +115,7 @@ long:
   needs: [nft, conntrack, ip]
   packages: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables/direct, internal/dataplane/layer4/nftables]
   covers: [internal/dataplane/layer4/builtin, internal/dataplane/layer4/nftables, internal/util/fairshare,
-    internal/dataplane/socketmem]
+    internal/util/socketmem]
 - name: http
   about: HTTP timeouts
   needs: [envoy]

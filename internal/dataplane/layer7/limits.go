@@ -14,10 +14,10 @@ import (
 	"golang.org/x/time/rate"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/fairshare"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 // These limits apply to every Server.

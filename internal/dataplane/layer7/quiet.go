@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/util/deadpeer"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 // To list the Server's sockets, the kernel walks those of all programs, even in other network namespaces. The Server's own

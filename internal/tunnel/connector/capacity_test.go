@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 func newTestTable(limit int) *connectionTable {

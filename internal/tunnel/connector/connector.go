@@ -25,12 +25,12 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/tunneladdr"
 	"fairlead.dev/fairlead/internal/tunnel"
 	"fairlead.dev/fairlead/internal/tunnel/ping"
 	"fairlead.dev/fairlead/internal/tunnel/userspace"
 	"fairlead.dev/fairlead/internal/util/deadpeer"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 	"fairlead.dev/fairlead/internal/util/wake"
 )
 

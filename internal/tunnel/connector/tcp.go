@@ -18,9 +18,9 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
 	"gvisor.dev/gvisor/pkg/waiter"
 
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/util/deadpeer"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 const (

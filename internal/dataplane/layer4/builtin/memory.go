@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/util/fairshare"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 const (

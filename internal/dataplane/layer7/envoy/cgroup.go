@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/dataplane/socketmem"
 	"fairlead.dev/fairlead/internal/util/backoff"
+	"fairlead.dev/fairlead/internal/util/socketmem"
 )
 
 // With cgroup v2, the buffers of Envoy's sockets count toward its memory limit, but its overload manager sees
