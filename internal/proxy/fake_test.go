@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/health"
 	"fairlead.dev/fairlead/internal/proxy/monitor"
 	"fairlead.dev/fairlead/internal/proxy/watch"
+	"fairlead.dev/fairlead/test/framework/lbchanges"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -84,7 +85,7 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Config, c lb.Changes) 
 	if rand.Float64() < d.failing {
 		return dataplane.Outcome{}, errors.New("injected failure")
 	}
-	again := lb.Diff(c.ApplyTo(d.config), next)
+	again := lb.Diff(lbchanges.Apply(c, d.config), next)
 	again.HTTPFrontends, again.Routes = nil, nil // ApplyTo covers only layer 4.
 	if !again.Empty() {
 		d.t.Errorf("applying the diff does not produce the next Config; remaining changes: %+v", again)

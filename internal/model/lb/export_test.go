@@ -1,0 +1,4 @@
+package lb
+
+// DrawConfig generates a random Config.
+var DrawConfig = drawConfig
