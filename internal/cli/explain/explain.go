@@ -290,7 +290,7 @@ func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.
 }
 
 // acceptedStage reports the LoadBalancer's Accepted condition. If the condition is missing or
-// stale, the CLI validates the LoadBalancer's spec instead.
+// stale, the stage waits for the manager.
 func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 	r := output.Stage{Name: "accepted", State: output.OK}
 	if l.DeletionTimestamp != nil {
@@ -309,13 +309,6 @@ func acceptedStage(o *inspect.Objects, l *clusterv1.LoadBalancer) output.Stage {
 			}
 		}
 		return r
-	}
-	_, class := o.ClassOf(l)
-	if !o.IsForbidden("loadbalancerclasses") && !o.IsForbidden("tenants") {
-		if p, rejected := translate.Rejection(translate.Validate(l, class, o.TenantOf(l.Namespace))); rejected {
-			r.State, r.Reason, r.Message = output.Broken, p.Reason, p.Field+": "+p.Message
-			return r
-		}
 	}
 	r.State = output.Waiting
 	r.Reason = clusterv1.ReasonPending

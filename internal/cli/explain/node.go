@@ -119,7 +119,7 @@ func targetStage(o *inspect.Objects, namespace, name string, n *corev1.Node, g *
 	}
 	t := &g.Spec.Targets[i]
 	r.State, r.Message = output.OK, fmt.Sprintf("the Node is in TargetGroup %s/%s with address %s", g.Namespace, g.Name, strings.Join(t.Addresses, ", "))
-	if p, rejected := inspect.TargetProblem(g, i, o.TenantOf(namespace), o.Admission(namespace)); rejected && !o.IsForbidden("tenants") {
+	if p, rejected := inspect.TargetProblem(o, g, i); rejected {
 		r.State, r.Reason, r.Message = output.Broken, p.Reason, p.Field+": "+p.Message
 		return r
 	}

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/lb"
 	"fairlead.dev/fairlead/internal/model/translate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Target states in a TargetGroup's status. Active targets are omitted from the status.
@@ -52,14 +53,21 @@ func IsEligible(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 	if w := g.Spec.Targets[i].Weight; w != nil && *w == 0 {
 		return false
 	}
-	_, out := TargetProblem(g, i, o.TenantOf(g.Namespace), o.Admission(g.Namespace))
-	return !out || o.IsForbidden("tenants")
+	_, unusable := TargetProblem(o, g, i)
+	return !unusable
 }
 
-// TargetProblem repeats the proxies' validation for target i of g, and returns why they would not use it, such
-// as an address outside the Tenant's ranges. The second result is false if the target is usable. a says which
-// targets fit the Tenant's quota.
-func TargetProblem(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
+// TargetProblem returns why proxies do not use target i of g, such as an address outside the Tenant's ranges. The
+// second result is false if they do. The status only says whether all targets of g are accepted, so TargetProblem
+// validates a single one only if it does not say so.
+func TargetProblem(o *Objects, g *v1alpha1.TargetGroup, i int) (lb.Problem, bool) {
+	accepted := CurrentCondition(g.Status.Conditions, v1alpha1.ConditionAccepted, g.Generation)
+	isAccepted := accepted != nil && accepted.Status == metav1.ConditionTrue
+	if o.IsForbidden("tenants") || isAccepted && len(g.Spec.Targets[i].Addresses) > 0 {
+		return lb.Problem{}, false
+	}
+
+	tenant, a := o.TenantOf(g.Namespace), o.Admission(g.Namespace)
 	alone := g.DeepCopy()
 	alone.Spec.Targets = alone.Spec.Targets[i : i+1]
 	if translate.CountUsableTargets(alone, tenant, a) > 0 {

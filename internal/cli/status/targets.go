@@ -48,19 +48,14 @@ func isUsed(o *inspect.Objects, g *v1alpha1.TargetGroup) bool {
 // that reaches none of a group's targets, because that proxy's own problem covers them.
 func (v *Overview) addTargetGroups(o *inspect.Objects, faults proxyFaults) {
 	proxies := inspect.ProxyViews(o, "")
-	admitted := map[string]translate.Admission{} // Keyed by namespace.
 	for _, g := range o.TargetGroups {
-		admission, evaluated := admitted[g.Namespace]
-		if !evaluated {
-			admission = o.Admission(g.Namespace)
-			admitted[g.Namespace] = admission
-		}
 		warn := func(reason, message string, since *metav1.Time) {
 			object := fmt.Sprintf("TargetGroup %s/%s", g.Namespace, g.Name)
 			v.add(Problem{State: output.Warning, Object: object, Title: o.DescribeGroup(g), Reason: reason, Message: message, Since: since})
 		}
-		if invalid := translate.ValidateTargetGroup(g, o.TenantOf(g.Namespace), admission); len(invalid) > 0 {
-			warn(invalid[0].Reason, invalid[0].Field+": "+invalid[0].Message, nil)
+		accepted := inspect.CurrentCondition(g.Status.Conditions, v1alpha1.ConditionAccepted, g.Generation)
+		if accepted != nil && accepted.Status == metav1.ConditionFalse {
+			warn(accepted.Reason, accepted.Message, &accepted.LastTransitionTime)
 		}
 
 		c := inspect.CurrentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation)
