@@ -2,6 +2,7 @@ package podtargets
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -108,4 +109,14 @@ func changedAddressKeys(e syncer.WatchEvent[*v1.Pod]) []string {
 		return nil
 	}
 	return append(podAddressKeys(e.Old), podAddressKeys(e.Object)...)
+}
+
+// SlicesOf returns the cached EndpointSlices of a Service. It needs Indexes.
+func SlicesOf(ctx context.Context, tenant client.Reader, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
+	key := client.ObjectKeyFromObject(s)
+	list := &discoveryv1.EndpointSliceList{}
+	if err := tenant.List(ctx, list, client.MatchingFields{OwnerIndex: key.String()}); err != nil {
+		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
+	}
+	return list.Items, nil
 }

@@ -25,7 +25,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/keymutex"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // ReasonCompanionFailed: the agent cannot write the NodePort Service for a backend of an Ingress or
@@ -98,7 +97,7 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	if len(s.Spec.IPFamilies) > 0 {
 		targets.Backend.IPFamily = clusterv1.IPFamily(s.Spec.IPFamilies[0])
 	}
-	endpoints, err := r.endpointSlices(ctx, s)
+	endpoints, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 	if err != nil {
 		return targets, err
 	}
@@ -212,7 +211,7 @@ func (r *Resolver) useCompanion(
 // unusable, because kube-proxy would forward to that endpoint.
 func (r *Resolver) verifyCompanion(ctx context.Context, targets *Targets, request Request) error {
 	companion := companionFor(request.Service, request.Port, request.Suffix)
-	endpoints, err := r.endpointSlices(ctx, companion)
+	endpoints, err := podtargets.SlicesOf(ctx, r.Tenant, companion)
 	if err != nil {
 		return err
 	}
@@ -288,12 +287,4 @@ func (t *Targets) reportRejectedGroups(request Request) {
 		t.problemf(accepted.Reason, "Some Pods of Service %s were rejected; %s: %s",
 			request.Service.Name, podtargets.RejectionRemedy(&group), accepted.Message)
 	}
-}
-
-func (r *Resolver) endpointSlices(ctx context.Context, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
-	list := &discoveryv1.EndpointSliceList{}
-	if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: client.ObjectKeyFromObject(s).String()}); err != nil {
-		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", client.ObjectKeyFromObject(s), err)
-	}
-	return list.Items, nil
 }

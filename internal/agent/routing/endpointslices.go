@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -37,7 +38,7 @@ func ServicesOfSlice(ctx context.Context, tenant client.Reader, slice *discovery
 // backend. If the original Service has no selector, Kubernetes writes none for the companion, so its node port
 // would lead nowhere without copies of originals.
 func (r *Resolver) copySlices(ctx context.Context, companion *v1.Service, originals []discoveryv1.EndpointSlice) error {
-	existing, err := r.endpointSlices(ctx, companion)
+	existing, err := podtargets.SlicesOf(ctx, r.Tenant, companion)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,6 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // prepareBackendTLS reads the Secret that the annotation proxy-ssl-secret names. Proxies verify the backends with its
@@ -246,11 +245,11 @@ func (r *adapter) idleServices(ctx context.Context, ing *networkingv1.Ingress, o
 			continue
 		}
 
-		list := &discoveryv1.EndpointSliceList{}
-		if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
-			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
+		endpoints, err := podtargets.SlicesOf(ctx, r.Tenant, svc)
+		if err != nil {
+			return nil, err
 		}
-		if !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
+		if !slices.ContainsFunc(endpoints, hasReadyEndpoint) {
 			idle.Insert(name)
 		}
 	}
@@ -275,11 +274,11 @@ func (b *builder) backendsWithoutPods(ctx context.Context) (sets.Set[networkingv
 			continue
 		}
 
-		list := &discoveryv1.EndpointSliceList{}
-		if err := b.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: key.String()}); err != nil {
-			return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", key, err)
+		endpoints, err := podtargets.SlicesOf(ctx, b.Tenant, svc)
+		if err != nil {
+			return nil, err
 		}
-		if routing.PodState(svc, list.Items) != syncer.PodsUnknown && !slices.ContainsFunc(list.Items, hasReadyEndpoint) {
+		if routing.PodState(svc, endpoints) != syncer.PodsUnknown && !slices.ContainsFunc(endpoints, hasReadyEndpoint) {
 			idle.Insert(ref)
 		}
 	}

@@ -354,7 +354,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	case r.filter.Fronts(s):
 		want = Desired{Request: servicespec.BuildFronting(s, asked, l)}
 	case targetType == v1alpha1.TargetTypePod:
-		from, err := r.endpointSlices(ctx, s)
+		from, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 		if err != nil {
 			return want, err
 		}
@@ -377,7 +377,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		}
 		want.closeIfRefused(s, verified)
 		if podtargets.IsLocal(s) {
-			from, err := r.endpointSlices(ctx, s)
+			from, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 			if err != nil {
 				return want, err
 			}

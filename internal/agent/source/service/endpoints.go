@@ -15,7 +15,7 @@ func (r *adapter) verifyNodePortEndpoints(ctx context.Context, s *v1.Service) (p
 	if r.Pods == nil {
 		return podtargets.VerifiedEndpoints{}, nil
 	}
-	from, err := r.endpointSlices(ctx, s)
+	from, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 	if err != nil {
 		return podtargets.VerifiedEndpoints{}, err
 	}

@@ -1,32 +1,19 @@
 package service
 
 import (
-	"context"
-	"fmt"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/podtargets"
-	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // maxReadyNodes bounds the size of the write for a Pod change. Services on more Nodes rely on
 // periodic health checks.
 const maxReadyNodes = 100
-
-func (r *adapter) endpointSlices(ctx context.Context, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
-	list := &discoveryv1.EndpointSliceList{}
-	if err := r.Tenant.List(ctx, list, client.MatchingFields{podtargets.OwnerIndex: Key(s).String()}); err != nil {
-		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
-	}
-	return list.Items, nil
-}
 
 // readyNodes returns the Nodes that have a ready endpoint as a comma-separated list, or "" if there are more than
 // maxReadyNodes. With externalTrafficPolicy Local, the agent writes it to AnnotationReadyTargets, so that proxies

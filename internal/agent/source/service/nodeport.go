@@ -36,7 +36,7 @@ func (r *adapter) checkNodePort(
 	if r.NodePorts == nil || !usesNodePorts || serviceclaim.ShownCondition(s).Status == metav1.ConditionTrue {
 		return v, 0, nil
 	}
-	from, err := r.endpointSlices(ctx, s)
+	from, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 	if err != nil {
 		return v, 0, err
 	}

@@ -46,7 +46,7 @@ func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.Loa
 	configured := v.Status == metav1.ConditionTrue || v.Reason == clusterv1.ReasonNoHealthyTargets ||
 		v.Reason == clusterv1.ReasonTargetsUnreachable || v.Reason == clusterv1.ReasonConnectionsBlocked
 	if configured && targettype.PodSet(&l.Spec) == "" {
-		from, err := r.endpointSlices(ctx, s)
+		from, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 		if err != nil {
 			return v, 0, err
 		}
