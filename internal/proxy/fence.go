@@ -89,11 +89,11 @@ func (r fenceReader) start(ctx context.Context) <-chan struct{} {
 	return done
 }
 
-// read asks the hub whether this proxy was taken out of service (spec.fenced) and stores the
-// answer in r.self. It reports whether the request succeeded, and sets reached as soon as it
-// connects to the hub.
+// read asks the hub whether this proxy was taken out of service (spec.fenced), and stores the answer in r.self. It
+// reports whether it has an answer; a missing Proxy is not fenced. An answer does not count if the hub was restored
+// or replaced during the request. read sets reached as soon as it connects to the hub.
 func (r fenceReader) read(ctx context.Context, reached *atomic.Bool) bool {
-	generation, _ := r.inbox.Generation()
+	hubRestores, _ := r.inbox.Generation()
 	px, err := r.hub.GetProxy(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		ConnectDone: func(_, _ string, err error) {
 			if err == nil {
@@ -109,5 +109,5 @@ func (r fenceReader) read(ctx context.Context, reached *atomic.Bool) bool {
 		r.log.Debug("failed to read Proxy", "err", err)
 		return false
 	}
-	return r.self.ObserveFence(generation, px)
+	return r.self.ObserveFence(hubRestores, px)
 }

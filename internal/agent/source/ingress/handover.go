@@ -262,8 +262,9 @@ func (b *builder) outlastsOthers(ctx context.Context, a arbiter, host string, le
 	return false, nil
 }
 
-// holdPreviousAddress returns desired, which may be nil. But if the Ingress restricts access, and leaves its address
-// together with another one that still serves requests there, it returns a Route that stays and refuses its requests.
+// holdPreviousAddress orders the move of a host's Ingresses to another address. One that restricts access must leave
+// last, or the others would serve its requests there. Until they have left, it returns a Route that refuses those
+// requests at the previous address, and requeues the Ingress. Otherwise it returns desired, which may be nil.
 func (b *builder) holdPreviousAddress(ctx context.Context, desired *v1alpha1.Route) (*v1alpha1.Route, error) {
 	if b.route == nil {
 		return desired, nil
@@ -280,7 +281,8 @@ func (b *builder) holdPreviousAddress(ctx context.Context, desired *v1alpha1.Rou
 		if err != nil || ing == nil {
 			return false, err // The Route of a missing Ingress may be retained.
 		}
-		belongs, err := a.belongsAtAddress(ctx, cmp.Or(b.classes.serve(ing), ing))
+		withClassDefaults := cmp.Or(b.classes.serve(ing), ing)
+		belongs, err := a.belongsAtAddress(ctx, withClassDefaults)
 		return err == nil && !belongs, err
 	}
 
@@ -291,7 +293,7 @@ func (b *builder) holdPreviousAddress(ctx context.Context, desired *v1alpha1.Rou
 		}
 		if holds {
 			b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, holdInterval)
-			b.edit = routespec.Edit{Tightens: true}
+			b.edit = routespec.Edit{Tightens: true} // The write must not wait for backends.
 			return b.closedRoute(), nil
 		}
 	}

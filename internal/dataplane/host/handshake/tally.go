@@ -52,8 +52,11 @@ func (t tally) has(f flow) bool { return !t.counted[f].IsZero() }
 // add counts the result of a sampled handshake toward its port, and remembers the sample so that it is not counted
 // again. The client and target of a failure are kept as an example. Aborted handshakes count as neither result.
 func (t tally) add(s sample, r result) {
-	// The margin allows for rounding. It ends before the flow's next sample can be due.
-	t.counted[s.flow] = s.expiry.Add(deadline / 2)
+	// The kernel rounds timeouts, so it may list a sample shortly after its expiry. The margin must be shorter than
+	// a handshake may take, or it would hide the result of the flow's next sample.
+	const margin = deadline / 2
+	t.counted[s.flow] = s.expiry.Add(margin)
+	startedAt := s.expiry.Add(-sampleTimeout)
 
 	sum := t.ports[s.port]
 	switch r {
@@ -63,7 +66,7 @@ func (t tally) add(s sample, r result) {
 		sum.Completed++
 	case failed:
 		sum.Failed++
-		sum.FailedAt = s.expiry.Add(-sampleTimeout)
+		sum.FailedAt = startedAt
 		sum.Client, sum.Target = s.client.Addr(), s.target
 		if s.target == s.port {
 			sum.Target = netip.AddrPort{}

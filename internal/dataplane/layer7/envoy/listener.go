@@ -262,7 +262,8 @@ func (l *listener) tableName(h *lb.Host) string {
 		return l.sharedTableName(h.Tenant)
 	}
 	if h.ClientAuth != nil {
-		// After a change, the connections that were verified with the previous CAs get closedTable.
+		// TrustID identifies the client CAs, so changing them renames the table. Open connections keep the old name,
+		// whose table then tells their clients to connect again.
 		return listenerName(l.source) + "/" + h.Name + "/" + h.ClientAuth.TrustID
 	}
 	return listenerName(l.source) + "/" + h.Name

@@ -151,7 +151,7 @@ type Input struct {
 	Err error
 }
 
-func (in *Input) assumes(ref ObjectRef) bool { return in.assume != nil && in.assume(ref) }
+func (in *Input) isAssumedValid(ref ObjectRef) bool { return in.assume != nil && in.assume(ref) }
 
 // objectsOf returns the objects of type T, oldest first.
 func objectsOf[T Object](objects map[ObjectRef]Object) (found []T) {

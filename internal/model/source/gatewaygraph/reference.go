@@ -53,7 +53,7 @@ func (gr *Graph) selectsNamespace(selector *metav1.LabelSelector, name string) b
 		return false
 	}
 	ref := ObjectRef{KindNamespace, types.NamespacedName{Name: name}}
-	if gr.Input.assumes(ref) {
+	if gr.Input.isAssumedValid(ref) {
 		return true
 	}
 	namespace := &v1.Namespace{}

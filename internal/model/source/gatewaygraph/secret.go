@@ -17,10 +17,10 @@ type SecretUse struct {
 }
 
 // copySecret adds a copy of a Secret to the graph. The hub gets it only after a call of useCertificate.
-// The error completes a sentence about the Secret.
+// The error is a phrase such as "does not exist", which the caller puts after the Secret's name.
 func (gr *Graph) copySecret(key types.NamespacedName, convert secretConverter) error {
-	if gr.Input.assumes(ObjectRef{KindSecret, key}) {
-		return nil
+	if gr.Input.isAssumedValid(ObjectRef{KindSecret, key}) {
+		return nil // A preview does not read the contents of Secrets.
 	}
 	if err := gr.Input.SecretNamespaces.Check(key.Namespace); err != nil {
 		return err

@@ -164,7 +164,7 @@ func (gr *Graph) caCertificates(from Object, ref gwv1.ObjectReference, kindReaso
 		return "", problem
 	}
 
-	if gr.Input.assumes(to) {
+	if gr.Input.isAssumedValid(to) {
 		return "unread", nil
 	}
 

@@ -278,21 +278,23 @@ func (p *prober) nodesOfRound(now time.Time) map[*node]bool {
 // are waiting for the test, except those that are draining, on another subnet, or this host. It marks all
 // those targets as used, so that they do not expire.
 func (p *prober) nodesToProbe(now time.Time) map[*node]bool {
-	groups := map[*lb.Group]struct{}{}
-	for _, c := range p.model.caches {
-		for _, g := range c.groups {
-			groups[g.Group] = struct{}{}
+	groups := map[*lb.Group]bool{}
+	for _, forwarded := range p.model.caches {
+		for _, g := range forwarded.groups {
+			groups[g.Group] = true
 		}
 	}
-	for _, front := range p.model.probed {
-		_, g := p.model.poolAndGroup(front)
-		groups[g] = struct{}{}
+	for _, awaitingTest := range p.model.probed {
+		_, g := p.model.poolAndGroup(awaitingTest)
+		groups[g] = true
 	}
 
 	nodes := map[*node]bool{}
 	for g := range groups {
 		for _, t := range g.Targets {
-			if n := p.nodes.ensure(t.Address, now); !t.Draining && n.device != 0 {
+			n := p.nodes.ensure(t.Address, now)
+			isNeighbor := n.device != 0
+			if isNeighbor && !t.Draining {
 				nodes[n] = true
 			}
 		}
