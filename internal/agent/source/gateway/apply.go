@@ -164,7 +164,7 @@ func (rec *reconciliation) routeChanges() (changes []syncer.Change) {
 }
 
 // obsoleteRouteChanges returns deletions for the hub's Routes that are no longer desired; a Change without
-// Desired deletes. It looks only at the objects that this reconcile recomputed (model.affected), because
+// Desired deletes. It looks only at the objects that this reconcile recomputed (model.Affected), because
 // rec.desired lacks the Routes of all others.
 func (rec *reconciliation) obsoleteRouteChanges() (changes []syncer.Change) {
 	for ref := range rec.model.Affected {

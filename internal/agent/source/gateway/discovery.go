@@ -34,15 +34,16 @@ type installation struct {
 	kinds []graph.Kind
 	// changed holds the cached kinds whose CRD the last check found changed.
 	changed []graph.Kind
+	// discarded holds the kinds that must be listed again before the agent may write to the hub.
+	discarded []graph.Kind
 }
 
-// checkCached returns an error if the cluster has Gateways, and the CRD of a kind that is not cached.
+// checkCached returns an error if the objects of an installed kind are missing from the cache, and serving the others
+// without them would lift restrictions or remove routes.
 func (i *installation) checkCached() error {
-	if !i.crds.Serves(graph.KindGateway) && !hasKind(i.kinds, graph.KindGateway) {
-		return nil
-	}
 	for _, kind := range graph.Kinds() {
-		if i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
+		isNeeded := hasKind(i.discarded, kind.Name) || kind.Name == graph.KindTLSPolicy && hasKind(i.kinds, graph.KindGateway)
+		if isNeeded && i.crds.Serves(kind.Name) && !hasKind(i.kinds, kind.Name) {
 			return fmt.Errorf("%s has a CRD, but cannot be listed yet", kind.Name)
 		}
 	}
@@ -76,22 +77,19 @@ func (s *source) refresh(ctx context.Context, c cache.Cache, current *installati
 		return err
 	}
 
-	// The CRDs are read before the objects, so that the next check notices any change in between.
 	found, err := s.findNewKinds(ctx, current.kinds)
-	if len(current.kinds)+len(found) > 0 || current.crds.Serves(graph.KindGateway) {
-		err = errors.Join(err, s.readCRDs(ctx, current))
+	if len(current.kinds)+len(current.discarded)+len(found) > 0 {
+		err = errors.Join(err, s.cacheKinds(ctx, c, current, found))
 	}
-	added, watchErr := s.watchKinds(ctx, c, found)
-	err = errors.Join(err, watchErr)
-	current.kinds = slices.Concat(current.kinds, added)
 
 	uncachedErr := current.checkCached()
 	if err := errors.Join(err, uncachedErr); err != nil {
-		if uncachedErr != nil || len(added) > 0 {
+		if uncachedErr != nil || len(found) > 0 {
 			s.installed.Store(nil)
 		}
 		return err
 	}
+	current.discarded = nil
 
 	var kept, removed []graph.Kind
 	for _, kind := range current.kinds {
@@ -105,7 +103,7 @@ func (s *source) refresh(ctx context.Context, c cache.Cache, current *installati
 	current.kinds = kept
 
 	published := s.installed.Load()
-	if published == nil || len(added) > 0 || len(removed) > 0 || !current.crds.Unchanged(published.crds) {
+	if published == nil || len(found) > 0 || len(removed) > 0 || !current.crds.Unchanged(published.crds) {
 		s.publish(*current)
 	}
 	for _, kind := range removed {
@@ -136,7 +134,9 @@ func (s *source) readCRDs(ctx context.Context, current *installation) error {
 //
 // The API server keeps open watches on the old schema for at least a second. An object that is written in
 // that time arrives without the new fields, which may restrict access, and no later event corrects it. The
-// kinds are discarded one check after the change, so that every API server has the new schema by then.
+// kinds are discarded one check after the change, so that every API server has the new schema by then. A
+// Gateway that is deleted before the new list counts as missing, and keeps its address for the retention period.
+// RoutePolicies are not discarded, because their CRD changes only together with the agent.
 func (s *source) discardChangedKinds(ctx context.Context, c cache.Cache, current *installation) error {
 	var errs []error
 	for _, kind := range current.changed {
@@ -144,6 +144,7 @@ func (s *source) discardChangedKinds(ctx context.Context, c cache.Cache, current
 		current.kinds = slices.DeleteFunc(slices.Clone(current.kinds), func(k graph.Kind) bool { return k.Name == kind.Name })
 		errs = append(errs, s.stopWatching(ctx, c, kind))
 	}
+	current.discarded = slices.Concat(current.discarded, current.changed)
 	current.changed = nil
 	return errors.Join(errs...)
 }
@@ -186,15 +187,20 @@ func (s *source) findNewKinds(ctx context.Context, watched []graph.Kind) (found 
 	return found, nil
 }
 
-// watchKinds starts to watch kinds, and returns those that are cached, even after an error.
-func (s *source) watchKinds(ctx context.Context, c cache.Cache, kinds []graph.Kind) ([]graph.Kind, error) {
-	for i, kind := range kinds {
+// cacheKinds reads the CRDs, and then starts to watch the given kinds. In this order, the next check notices any
+// change of a CRD after the objects were listed. It adds the kinds that are cached to current, even after an error.
+func (s *source) cacheKinds(ctx context.Context, c cache.Cache, current *installation, kinds []graph.Kind) error {
+	if err := s.readCRDs(ctx, current); err != nil {
+		return err
+	}
+	for _, kind := range kinds {
 		if err := s.watchKind(ctx, c, kind); err != nil {
-			return kinds[:i], err
+			return err
 		}
 		s.Log.Info("watching Gateway API objects", "kind", kind.Name)
+		current.kinds = append(slices.Clip(current.kinds), kind)
 	}
-	return kinds, nil
+	return nil
 }
 
 // probe returns a NotFound error if the CRD of a kind is not installed.
@@ -208,7 +214,7 @@ func (s *source) probe(ctx context.Context, kind graph.Kind) error {
 // Gateways, it also watches ConfigMaps (CA certificates) and Namespaces (selectors), and records observed
 // deletions, because the LoadBalancer of a Gateway that merely vanishes keeps its address for a while.
 func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) error {
-	if kind.Name == graph.KindGateway {
+	if kind.Name == graph.KindGateway && !s.watchesReferences {
 		// A cluster without Gateway API needs no cache of these.
 		for name, object := range map[string]client.Object{graph.KindConfigMap: &v1.ConfigMap{}, graph.KindNamespace: &v1.Namespace{}} {
 			err := watch(ctx, c, object, func(o client.Object, _ syncer.EventType) {
@@ -218,6 +224,7 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 				return err
 			}
 		}
+		s.watchesReferences = true
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)

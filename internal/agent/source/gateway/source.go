@@ -29,7 +29,9 @@ type source struct {
 	retries  syncer.Retries[objectID]
 	// installed is nil while the kinds with a CRD are not all known and cached.
 	installed atomic.Pointer[installation]
-	// ForeignPolicies is refreshed while hasGateways is true.
+	// watchesReferences is true once ConfigMaps and Namespaces are watched. Only discover uses it.
+	watchesReferences bool
+	// foreignPolicies is refreshed while hasGateways is true.
 	foreignPolicies atomic.Pointer[[]*foreignpolicy.Policy]
 	hasGateways     atomic.Bool
 	// references maps each reference that a model has read to the number of the last such model.

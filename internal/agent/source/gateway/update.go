@@ -52,7 +52,7 @@ func (s *source) updateModel(ctx context.Context, changed changeSet) bool {
 	return m.Input.Err == nil
 }
 
-// UpdateObject reads a changed object of the tenant cluster, and updates the model with it. It returns false if the
+// updateObject reads a changed object of the tenant cluster, and updates the model with it. It returns false if the
 // read fails or the change can affect any route, so that the model must be rebuilt.
 func (s *source) updateObject(ctx context.Context, ref graph.ObjectRef) bool {
 	m := s.model

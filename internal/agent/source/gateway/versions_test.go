@@ -53,12 +53,7 @@ func TestUnsupportedCRDIsReported(t *testing.T) {
 
 func TestNoRouteIsAddedWhileNewPoliciesCannotBeListed(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.tenant.setFaults(faults{list: func(list client.ObjectList) error {
-			if _, ok := list.(*gwv1.BackendTLSPolicyList); ok {
-				return apierrors.NewNotFound(schema.GroupResource{}, "")
-			}
-			return nil
-		}})
+		f.tenant.setFaults(failToList[*gwv1.BackendTLSPolicyList]())
 		s := newShop(f)
 		s.createCRD("backendtlspolicies", "v1.2.1", "v1alpha3")
 		s.advance(2 * settleTime)
@@ -72,6 +67,41 @@ func TestNoRouteIsAddedWhileNewPoliciesCannotBeListed(t *testing.T) {
 		s.advance(2 * settleTime)
 		if s.hubRoute("HTTPRoute/shop/late") == nil {
 			s.Error("the route is not served although the policies are known")
+		}
+	})
+}
+
+// failToList makes a kind look as if its CRD were not established.
+func failToList[List client.ObjectList]() faults {
+	return faults{list: func(list client.ObjectList) error {
+		if _, ok := list.(List); ok {
+			return apierrors.NewNotFound(schema.GroupResource{}, "")
+		}
+		return nil
+	}}
+}
+
+func TestRouteKindThatCannotBeListedYetStopsNothing(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.tenant.setFaults(failToList[*gwv1.UDPRouteList]())
+		f.createCRD("gateways", "v1.6.0", "v1")
+		f.createCRD("udproutes", "v1.6.0", "v1")
+
+		if newShop(f).servedRoute() == nil {
+			f.Error("the HTTPRoute is not served")
+		}
+	})
+}
+
+func TestRoutesStayWhileTheirChangedKindCannotBeListed(t *testing.T) {
+	run(t, func(f *fixture) {
+		s := newShop(f)
+		f.tenant.setFaults(failToList[*gwv1.HTTPRouteList]())
+		f.createCRD("httproutes", "v1.6.0", "v1")
+		s.advance(time.Minute)
+
+		if s.servedRoute() == nil {
+			f.Error("the HTTPRoute was removed from the hub")
 		}
 	})
 }

@@ -189,7 +189,7 @@ type UsedService struct {
 }
 
 // useService returns a Service, or nil if it does not exist. It records that r depends on the Service, so that a
-// change to the Service translates r again. If the translation reads another field of the result, graph.sameForRoutes
+// change to the Service translates r again. If the translation reads another field of the result, Graph.sameForRoutes
 // must compare that field too.
 func (gr *Graph) useService(r *Route, ref ObjectRef) *v1.Service {
 	used := gr.Services[ref.Key]

@@ -83,7 +83,7 @@ func (b *Binding) translate() {
 	b.refuseNodePorts()
 }
 
-// usePorts registers the route as a user of its backends' Service ports, because resolvePorts finds targets only for
+// usePorts registers the route as a user of its backends' Service ports, because the agent finds targets only for
 // ports with users. A route that no listener accepts needs no targets.
 func (b *Binding) usePorts() {
 	if len(b.Listeners()) == 0 {

@@ -145,9 +145,9 @@ type Input struct {
 	Get func(ObjectRef, Object) bool
 	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
 	assume func(ObjectRef) bool
-	// SecretNamespaces says which Secrets get can read.
+	// SecretNamespaces says which Secrets Get can read.
 	SecretNamespaces secretcopy.Namespaces
-	// Err is the first error of get. It makes the graph unusable.
+	// Err is the first error of Get. It makes the graph unusable.
 	Err error
 }
 

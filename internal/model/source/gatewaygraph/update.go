@@ -77,7 +77,7 @@ func (gr *Graph) UpdateSecret(key types.NamespacedName) bool {
 }
 
 // UpdateService updates the graph after a backend Service has changed. It translates the routes that use the
-// Service again only if a field that they depend on differs. resolvePorts handles its endpoints.
+// Service again only if a field that they depend on differs. The agent handles its endpoints.
 func (gr *Graph) UpdateService(key types.NamespacedName) {
 	used := gr.Services[key]
 	if used == nil {
