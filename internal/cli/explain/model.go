@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -28,7 +27,7 @@ type routeModel struct {
 // servedRoute holds the rules of a Route for display. Route is nil if it has none.
 type servedRoute struct {
 	*lb.Route
-	// overBudget is the status message that says why the tenant's budget rejects or reduces the Route, or "".
+	// overBudget is the status message that says why the tenant's budget rejects the Route, or "".
 	overBudget string
 	// undelegated is true if the Route lacks hostnames that are not delegated to its Tenant.
 	undelegated bool
@@ -66,13 +65,12 @@ func (m *routeModel) addNamespace(namespace string, delegations tenancy.Delegati
 			continue
 		}
 		served := m.convert(r, delegations)
-		rejection := quotaMessage(r, clusterv1.ConditionProgrammed)
-		served.overBudget = cmp.Or(rejection, quotaMessage(r, clusterv1.ConditionDegraded))
+		served.overBudget = budgetRejection(r)
 		converted[r] = served
 
 		switch {
 		case served.Route == nil:
-		case rejection != "":
+		case served.overBudget != "":
 			rejected = append(rejected, served.Route)
 		default:
 			admitted = append(admitted, served.Route)
@@ -102,10 +100,11 @@ func (m *routeModel) convert(r *v1alpha1.Route, delegations tenancy.Delegations)
 	return servedRoute{Route: rules}
 }
 
-// quotaMessage returns the message of a current condition of r if that reports the tenant's budget, or else "".
-func quotaMessage(r *v1alpha1.Route, conditionType string) string {
-	c := inspect.CurrentCondition(r.Status.Conditions, conditionType, r.Generation)
-	if c == nil || c.Reason != clusterv1.ReasonQuotaExceeded {
+// budgetRejection returns the status message of r if the tenant's budget rejects it, or else "". An admitted Route
+// can have the same reason, if its LoadBalancer exceeds a quota.
+func budgetRejection(r *v1alpha1.Route) string {
+	c := inspect.CurrentCondition(r.Status.Conditions, clusterv1.ConditionProgrammed, r.Generation)
+	if c == nil || c.Reason != clusterv1.ReasonQuotaExceeded || r.Status.AdmittedGeneration == r.Generation {
 		return ""
 	}
 	return c.Message

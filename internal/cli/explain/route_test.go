@@ -141,25 +141,28 @@ func TestFixForUnreachableTargetsPointsToTenantEvents(t *testing.T) {
 func TestBudgetOfRouteComesFromStatus(t *testing.T) {
 	const message = "The Route exceeds the cluster's budget."
 	for _, c := range []struct {
-		status metav1.ConditionStatus
-		reason string
-		quota  int32
-		want   output.State
+		status             metav1.ConditionStatus
+		reason             string
+		quota              int32
+		admittedGeneration int64
+		want               output.State
 	}{
-		{metav1.ConditionFalse, clusterv1.ReasonQuotaExceeded, 1024, output.Broken},
-		{metav1.ConditionTrue, clusterv1.ReasonProgrammed, 0, output.OK},
+		{metav1.ConditionFalse, clusterv1.ReasonQuotaExceeded, 1024, 0, output.Broken},
+		{metav1.ConditionTrue, clusterv1.ReasonProgrammed, 0, 1, output.OK},
+		{metav1.ConditionFalse, clusterv1.ReasonQuotaExceeded, 1024, 1, output.OK}, // The LoadBalancer exceeds a quota.
 	} {
 		class := &v1alpha1.LoadBalancerClass{Name: "edge"}
 		class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "default"}
 		tenant := &v1alpha1.Tenant{Name: "shop"}
 		tenant.Spec.Quota = &v1alpha1.TenantQuota{RouteMemoryMiB: &c.quota}
-		route := &v1alpha1.Route{Namespace: tenant.NamespaceName(), Name: "web"}
+		route := &v1alpha1.Route{Namespace: tenant.NamespaceName(), Name: "web", Generation: 1}
+		route.Status.AdmittedGeneration = c.admittedGeneration
 		route.Spec = v1alpha1.RouteSpec{ClassName: "edge", LoadBalancer: "web", VirtualHosts: []v1alpha1.VirtualHost{{
 			Hostnames: []string{"shop.example.com"},
 			Rules:     []v1alpha1.RouteRule{{Response: &v1alpha1.Response{StatusCode: 200}}},
 		}}}
 		route.Status.Conditions = []metav1.Condition{
-			{Type: clusterv1.ConditionProgrammed, Status: c.status, Reason: c.reason, Message: message},
+			{Type: clusterv1.ConditionProgrammed, Status: c.status, Reason: c.reason, Message: message, ObservedGeneration: 1},
 		}
 		o := &inspect.Objects{
 			Routes:  []*v1alpha1.Route{route},

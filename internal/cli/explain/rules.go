@@ -63,7 +63,7 @@ func (m *routeModel) rulesStage(r *v1alpha1.Route, hostname string) (output.Stag
 }
 
 // unservedRules returns the initial "rules" stage of r, which lists what proxies do not serve: the reason why the
-// tenant's budget rejects or reduces r, or else the hostnames that translation dropped.
+// tenant's budget rejects r, or else the hostnames that translation dropped.
 func (m *routeModel) unservedRules(r *v1alpha1.Route, hostname string) output.Stage {
 	s, served := output.Stage{Name: "rules"}, m.routes[r]
 	if served.overBudget != "" {
