@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/clitest"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -100,5 +101,22 @@ func TestFailingExternalLoadBalancerIsListed(t *testing.T) {
 	}}
 	if got := Summarize(o).Problems; len(got) != 1 || got[0].Message != "access denied" {
 		t.Errorf("got %+v, want the cloud's error", got)
+	}
+}
+
+func TestRejectionOfTargetGroupComesFromStatus(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	g := o.TargetGroups[0]
+	meta.SetStatusCondition(&g.Status.Conditions, metav1.Condition{
+		Type:               v1alpha1.ConditionAccepted,
+		Status:             metav1.ConditionFalse,
+		Reason:             clusterv1.ReasonTargetNotAllowed,
+		Message:            "The address of node-1 is outside the allowed CIDRs.",
+		ObservedGeneration: g.Generation,
+	})
+
+	problems := Summarize(o).Problems
+	if len(problems) != 1 || problems[0].Reason != clusterv1.ReasonTargetNotAllowed {
+		t.Errorf("got %+v, want only the rejected target", problems)
 	}
 }
