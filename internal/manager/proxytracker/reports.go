@@ -114,7 +114,18 @@ func (f *Tracker) advance(version string) {
 		// watch has just reached that version, the reports are now current, so re-evaluate the proxy's
 		// pool.
 		if written, err := proxystate.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
+			f.markRejectedChanged(p.Name)
 			f.invalidate(p.Spec.Pool)
+		}
+	}
+}
+
+// markRejectedChanged adds the objects that a proxy rejects to the next Change. Rejections count only while all of
+// the proxy's reports are current, so a reconcile may have ignored them. The caller must hold f.mu.
+func (f *Tracker) markRejectedChanged(proxy string) {
+	for namespace, r := range f.reports[proxy] {
+		for _, problem := range r.Rejected {
+			f.change.addSubject(namespace, problem.Subject())
 		}
 	}
 }

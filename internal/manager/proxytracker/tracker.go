@@ -275,6 +275,9 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	before, known := f.leases[l.Name]
 	changed := !known || !reflect.DeepEqual(parsed, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive
 	f.leases[l.Name] = parsed
+	if known && !parsed.SameInstance(before) {
+		f.markReportedChanged(l.Name)
+	}
 	if p := f.proxies[l.Name]; p != nil && changed {
 		f.invalidate(p.Spec.Pool)
 	}

@@ -157,6 +157,30 @@ func TestEndOfStartMarksReportedObjectsChanged(t *testing.T) {
 	}
 }
 
+// The watches for Proxies, Leases and ProxyReports deliver their events in any order.
+func TestRejectionIsMarkedChangedOnceItCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		leaseInstance, writtenVersion string
+		deliver                       func(*Tracker)
+	}{
+		"Lease of the new instance":   {"a", "1", func(f *Tracker) { f.SetLease(leaseOf("b", "{}", 2)) }},
+		"report of another namespace": {"b", "2", func(f *Tracker) { _ = f.Reports().Bookmark("2") }},
+	} {
+		f := newTracker(nil)
+		f.SetLease(leaseOf(c.leaseInstance, "{}", 1))
+		if err := f.Reports().Add(reportAt("1", "b", "web")); err != nil {
+			t.Fatal(err)
+		}
+		f.SetProxy(proxyAt(c.writtenVersion, "5"))
+
+		f.change = newChange()
+		c.deliver(f)
+		if len(f.change.LoadBalancers) != 1 {
+			t.Errorf("%s: got %+v, want the rejected LoadBalancer", name, f.change)
+		}
+	}
+}
+
 func TestLeaseCarriesAppliedVersions(t *testing.T) {
 	f := newTracker(nil)
 	f.SetProxy(proxyAt("", "5"))

@@ -23,6 +23,9 @@ type Lease struct {
 	sequence int64
 }
 
+// SameInstance reports whether one process of a proxy wrote both Leases.
+func (l Lease) SameInstance(other Lease) bool { return l.instanceID == other.instanceID }
+
 // ParseLease parses the annotations of a proxy's Lease. After an error the result is still usable,
 // but lists no applied resource versions.
 func ParseLease(annotations map[string]string) (Lease, error) {
