@@ -13,8 +13,6 @@ import (
 )
 
 func newExplainGatewayCommand() *cobra.Command {
-	o := tenantFlags{}
-	namespace := ""
 	c := &cobra.Command{
 		Use:     "gateway NAME",
 		Aliases: []string{"gtw"},
@@ -22,114 +20,73 @@ func newExplainGatewayCommand() *cobra.Command {
 		Long: `Check a Gateway's address allocation, proxies and routes. With --tenant-context, also show the
 conditions of the Gateway and its listeners.
 ` + symbolLegend + exitCodes,
-		Example:           "  fairlead explain gateway edge -n default --tenant-context prod-eu",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
-				return t.ReadGateway(ctx, key, objects)
-			})
-			if err != nil {
-				return explain.Explanation{}, err
-			}
-			return explain.Gateway(objects, hubNamespace, key), nil
-		}),
+		Example: "  fairlead explain gateway edge -n default --tenant-context prod-eu",
 	}
-	o.add(c, "name of the Tenant that owns the Gateway"+tenantDefault)
-	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Gateway in the tenant cluster")
-	return withUsageExitCode(c)
+	return explainTenantObject(c, "Gateway", (*inspect.Tenant).ReadGateway,
+		func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error) {
+			return explain.Gateway(objects, hubNamespace, key), nil
+		})
 }
 
 func newExplainListenerSetCommand() *cobra.Command {
-	o := tenantFlags{}
-	namespace := ""
 	c := &cobra.Command{
 		Use:   "listenerset NAME",
 		Short: "Diagnose a ListenerSet in a tenant cluster",
 		Long: `Show the conditions of a ListenerSet and its listeners, and check its Gateway. Pass --tenant-context,
 unless the ListenerSet is in the hub's own cluster.
 ` + symbolLegend + exitCodes,
-		Example:           "  fairlead explain listenerset shop -n default --tenant-context prod-eu",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
-				return t.ReadListenerSet(ctx, key, objects)
-			})
-			if err != nil {
-				return explain.Explanation{}, err
-			}
+		Example: "  fairlead explain listenerset shop -n default --tenant-context prod-eu",
+	}
+	return explainTenantObject(c, "ListenerSet", (*inspect.Tenant).ReadListenerSet,
+		func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error) {
 			if objects.ListenerSets == nil {
 				return explain.Explanation{}, errors.New("the ListenerSet is in the tenant cluster; pass --tenant-context, or use explain gateway")
 			}
 			return explain.ListenerSet(objects, hubNamespace, key), nil
-		}),
-	}
-	o.add(c, "name of the Tenant that owns the ListenerSet"+tenantDefault)
-	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the ListenerSet in the tenant cluster")
-	return withUsageExitCode(c)
+		})
 }
 
 // newExplainGatewayRouteCommand returns the command for a route kind. article precedes the kind in the help.
 func newExplainGatewayRouteCommand(article, kind string) *cobra.Command {
 	subject := article + " " + kind
-	o := tenantFlags{}
-	namespace := ""
 	c := &cobra.Command{
 		Use:   strings.ToLower(kind) + " NAME",
 		Short: "Diagnose " + subject + " in a tenant cluster",
 		Long: `Show the hosts, rules, backends and targets of ` + subject + ` on each of its Gateways. With
 --tenant-context, also show its conditions, which report invalid rules and references.
 ` + symbolLegend + exitCodes,
-		Example:           "  fairlead explain " + strings.ToLower(kind) + " shop -n default --tenant-context prod-eu",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
-				return t.ReadGatewayRoute(ctx, kind, key, objects)
-			})
-			if err := requireRoutes(objects, err); err != nil {
+		Example: "  fairlead explain " + strings.ToLower(kind) + " shop -n default --tenant-context prod-eu",
+	}
+	return explainTenantObject(c, kind, gatewayRouteReader(kind),
+		func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error) {
+			if err := requireRoutes(objects, nil); err != nil {
 				return explain.Explanation{}, err
 			}
 			return explain.GatewayRoute(objects, hubNamespace, kind, key), nil
-		}),
-	}
-	o.add(c, "name of the Tenant that owns the "+kind+tenantDefault)
-	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the "+kind+" in the tenant cluster")
-	return withUsageExitCode(c)
+		})
 }
 
 // newExplainLayer4RouteCommand returns the command for TCPRoutes or UDPRoutes.
 func newExplainLayer4RouteCommand(kind string) *cobra.Command {
-	o := tenantFlags{}
-	namespace := ""
 	c := &cobra.Command{
 		Use:   strings.ToLower(kind) + " NAME",
 		Short: "Diagnose a " + kind + " in a tenant cluster",
 		Long: `Show the conditions of a ` + kind + `, and check the address, proxies and targets of its Gateways.
 Only the tenant cluster knows those Gateways, so pass --tenant-context unless it is the hub's own cluster.
 ` + symbolLegend + exitCodes,
-		Example:           "  fairlead explain " + strings.ToLower(kind) + " shop -n default --tenant-context prod-eu",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error {
-				return t.ReadGatewayRoute(ctx, kind, key, objects)
-			})
-			if err != nil {
-				return explain.Explanation{}, err
-			}
+		Example: "  fairlead explain " + strings.ToLower(kind) + " shop -n default --tenant-context prod-eu",
+	}
+	return explainTenantObject(c, kind, gatewayRouteReader(kind),
+		func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error) {
 			if objects.GatewayRoutes == nil {
 				return explain.Explanation{}, fmt.Errorf("the hub has no record of %ss; pass --tenant-context, or use explain gateway", kind)
 			}
 			return explain.Layer4Route(objects, hubNamespace, kind, key), nil
-		}),
+		})
+}
+
+func gatewayRouteReader(kind string) tenantObjectReader {
+	return func(t *inspect.Tenant, ctx context.Context, key types.NamespacedName, into *inspect.Objects) error {
+		return t.ReadGatewayRoute(ctx, kind, key, into)
 	}
-	o.add(c, "name of the Tenant that owns the "+kind+tenantDefault)
-	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the "+kind+" in the tenant cluster")
-	return withUsageExitCode(c)
 }

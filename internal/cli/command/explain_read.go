@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 
+	"fairlead.dev/fairlead/internal/cli/explain"
 	"fairlead.dev/fairlead/internal/cli/inspect"
+	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // read loads what an explain command needs about a tenant's object: the Tenant's hub namespace and, through
@@ -70,4 +73,29 @@ func (o *tenantFlags) readHub(ctx context.Context, hub *inspect.Hub) (*inspect.O
 	}
 	objects, err := hub.ReadNamespace(ctx, namespace)
 	return objects, namespace, err
+}
+
+type tenantObjectReader func(*inspect.Tenant, context.Context, types.NamespacedName, *inspect.Objects) error
+
+// explainTenantObject completes a command that takes the name of a namespaced object in a tenant cluster.
+func explainTenantObject(c *cobra.Command, kind string, read tenantObjectReader,
+	diagnose func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error),
+) *cobra.Command {
+	o := tenantFlags{}
+	o.add(c, "name of the Tenant that owns the "+kind+tenantDefault)
+	namespace := c.Flags().StringP("namespace", "n", "default", "namespace of the "+kind+" in the tenant cluster")
+
+	c.Args = cobra.ExactArgs(1)
+	c.ValidArgsFunction = cobra.NoFileCompletions
+	c.RunE = runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
+		key := types.NamespacedName{Namespace: *namespace, Name: name}
+		objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, into *inspect.Objects) error {
+			return read(t, ctx, key, into)
+		})
+		if err != nil {
+			return explain.Explanation{}, err
+		}
+		return diagnose(objects, hubNamespace, key)
+	})
+	return withUsageExitCode(c)
 }

@@ -19,8 +19,6 @@ func requireRoutes(objects *inspect.Objects, err error) error {
 }
 
 func newExplainIngressCommand() *cobra.Command {
-	o := tenantFlags{}
-	namespace := ""
 	c := &cobra.Command{
 		Use:     "ingress NAME",
 		Aliases: []string{"ing"},
@@ -28,21 +26,15 @@ func newExplainIngressCommand() *cobra.Command {
 		Long: `Show the conditions, hosts, paths, backends and targets of an Ingress's Route. With
 --tenant-context, also show the Ingress's events, which report missing Services and Secrets.
 ` + symbolLegend + exitCodes,
-		Example:           "  fairlead explain ingress shop -n default --tenant prod-eu",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: runExplain(&o.hubFlags, func(ctx context.Context, hub *inspect.Hub, name string) (explain.Explanation, error) {
-			key := types.NamespacedName{Namespace: namespace, Name: name}
-			objects, hubNamespace, err := o.read(ctx, hub, func(t *inspect.Tenant, objects *inspect.Objects) error { return t.ReadIngress(ctx, key, objects) })
-			if err := requireRoutes(objects, err); err != nil {
+		Example: "  fairlead explain ingress shop -n default --tenant prod-eu",
+	}
+	return explainTenantObject(c, "Ingress", (*inspect.Tenant).ReadIngress,
+		func(objects *inspect.Objects, hubNamespace string, key types.NamespacedName) (explain.Explanation, error) {
+			if err := requireRoutes(objects, nil); err != nil {
 				return explain.Explanation{}, err
 			}
 			return explain.Ingress(objects, hubNamespace, key), nil
-		}),
-	}
-	o.add(c, "name of the Tenant that owns the Ingress"+tenantDefault)
-	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Ingress in the tenant cluster")
-	return withUsageExitCode(c)
+		})
 }
 
 func newExplainRouteCommand() *cobra.Command {
