@@ -2,6 +2,7 @@ package schema_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,8 +70,15 @@ func testCLI(t *testing.T, h *hub) {
 	if o, err = hub.ReadNamespace(t.Context(), namespace); err != nil {
 		t.Fatal(err)
 	}
-	if e := explain.LoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil); e.FirstFailure() == nil || e.FirstFailure().Reason != "ClassNotFound" {
-		t.Errorf("%+v", e)
+	e := explain.LoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil)
+	var failures []string
+	for _, stage := range e.Stages {
+		if stage.State.IsFailing() {
+			failures = append(failures, stage.Reason)
+		}
+	}
+	if !slices.Equal(failures, []string{"Pending", "ClassNotFound"}) {
+		t.Errorf("got %+v, want the missing manager and the missing class", e)
 	}
 
 	kubeconfig, err := h.UserKubeconfig("unprivileged")
