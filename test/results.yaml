@@ -24,7 +24,7 @@ dns: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","dat
 endpoint: {"commit":"5784ff1d3018cda8dc40cac49d21d80b748d7f45","result":"passed","date":"2027-01-08T13:40:31Z","seconds":861}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
-gateway-versions: {"commit":"d8d64d50830c86e9cadf029b2a451a3a0e4ab520","result":"failed","date":"2027-01-08T17:09:22Z","seconds":195,"lastFailure":"2027-01-08T17:09:22Z"}
+gateway-versions: {"commit":"5498942c336d2fb78035526cdf1f50c38a952bce","result":"passed","date":"2027-01-08T20:28:56Z","seconds":178,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:51:53Z","seconds":192}
 haproxy: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:25:57Z","seconds":58}
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
