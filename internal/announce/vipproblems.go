@@ -60,8 +60,8 @@ func notAnnounced(a netip.Addr, cause string) Problem {
 	return problemf(clusterv1.ReasonNotAnnounced, "cannot announce %s because %s", a, cause)
 }
 
-// bgpProblems describes a VIP that none of this proxy's BGP sessions can carry. The tenant is told only if
-// the peers probably cannot advertise it either.
+// bgpProblems describes a VIP that none of this proxy's BGP sessions can carry. It reports a problem
+// to the tenant only if the peers probably cannot advertise the VIP either.
 func (d vipDiagnosis) bgpProblems(v *vipState) vipProblems {
 	var problems vipProblems
 	if d.bgpFamilies[familyOf(v.Address)] {

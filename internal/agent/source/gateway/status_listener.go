@@ -12,7 +12,9 @@ import (
 
 // listenerStatuses returns the status of the listeners of a Gateway or ListenerSet, and the problem for
 // the parent's own Programmed condition.
-func (rec *reconciliation) listenerStatuses(of *graph.Parent, old []gwv1.ListenerStatus) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
+func (rec *reconciliation) listenerStatuses(
+	of *graph.Parent, old []gwv1.ListenerStatus,
+) (statuses []gwv1.ListenerStatus, parentProblem *diagnostic.Problem) {
 	var problems []*diagnostic.Problem
 	for _, l := range of.Listeners {
 		var oldConditions []metav1.Condition

@@ -394,7 +394,8 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	}
 	want.setClass(selection, l)
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
-	if l != nil && (!r.Defaults.Synced() && serviceclaim.ShownCondition(s).Reason == feedback.ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
+	keepsWarning := !r.Defaults.Synced() && serviceclaim.ShownCondition(s).Reason == feedback.ReasonSourceNAT
+	if l != nil && (keepsWarning || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s, obstacle)...)
 	}
 	want.WarnIgnored(s)

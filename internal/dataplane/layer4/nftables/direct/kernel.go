@@ -136,7 +136,8 @@ func (k *kernelTable) rebuild(now time.Time) error {
 	t := newTransaction()
 	var flows []savedFlow
 	if handle != 0 {
-		if flows, err = k.saveFlows(); err != nil {
+		flows, err = k.saveFlows()
+		if err != nil {
 			k.log.Warn("failed to read the cached flows; connections to changed targets may break", "err", err)
 		}
 		l.Delete(&t.Batch)

@@ -64,9 +64,11 @@ func (s *nodeSet) ensure(address netip.Addr, now time.Time) *node {
 // the previous mark no longer lead to the node.
 func (s *nodeSet) locate(n *node) {
 	if s.host.current == nil {
-		// After an error, the table is rebuilt, which reads the host again and reports the error.
-		s.host.current, _ = s.host.read()
+		// If this fails, the rebuild of the table reads the host again, and reports the error.
 		s.dirty.table = true
+		if host, err := s.host.read(); err == nil {
+			s.host.current = host
+		}
 	}
 	if s.host.current != nil {
 		n.location = s.host.current.locate(n.address)
