@@ -68,6 +68,9 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 	istio := func(namespace, spec string) string {
 		return strings.Replace(shopObjectYAML("security.istio.io/v1", "AuthorizationPolicy", "old", spec), "shop", namespace, 1)
 	}
+	const onService = `targetRefs: [{group: "", kind: Service, name: web}]`
+	backendTLS := shopObjectYAML("gateway.kgateway.dev/v1alpha1", "BackendConfigPolicy", "old", onService+`, tls: {secretRef: {name: ca}}`)
+	canary := shopObjectYAML("flagger.app/v1beta1", "Canary", "web", `targetRef: {apiVersion: v1, kind: Service, name: web}`)
 	const kong = "---\napiVersion: configuration.konghq.com/v1\nkind: KongClusterPlugin\n" +
 		"metadata: {name: keys, labels: {global: 'true'}}\nplugin: key-auth\n"
 
@@ -82,6 +85,8 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 		"selected Gateway":   {plain + selecting("editor"), Blocked, "targets Gateway shop/edge"},
 		"unknown policy":     {plain + shopObjectYAML("example.com/v1", "Guard", "a", onEditor+`level: 1`), Blocked, "Guard shop/a targets"},
 		"harmless policy":    {plain + compression, Blocked, "BackendTrafficPolicy shop/old targets"},
+		"backend policy":     {plain + backendTLS, Blocked, "BackendConfigPolicy shop/old targets Service shop/web"},
+		"not a policy":       {plain + canary, Ready, "Routes: 1 ready"},
 		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "does not apply it"},
 		"filter":             {filtered, Blocked, "the filter Middleware sso gets status 500"},
 		"other passwords":    {plain + gatewayPasswords + replacement(`basicAuth: {secretName: own}`), Blocked, "noAuthRoutes"},

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"path"
 	"slices"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -48,13 +49,14 @@ func (t Target) Selects(kind string, o metav1.Object) bool {
 func Parse(o *unstructured.Unstructured) *Policy {
 	kind := o.GroupVersionKind()
 	known := slices.ContainsFunc(Kinds(), func(k Kind) bool { return k.GroupKind() == kind.GroupKind() })
+	isPolicy := known || strings.HasSuffix(kind.Kind, "Policy")
 	p := &Policy{Title: kind.Kind + " " + path.Join(o.GetNamespace(), o.GetName())}
 
 	spec := as[object](o.Object["spec"])
 	for _, ref := range targetReferences(kind.Group, spec) {
 		t := parseTarget(as[object](ref), o.GetNamespace())
-		// Many objects that name a Service have nothing to do with Gateways.
-		if isGatewayKind(t.Kind) || known && t.Kind == "Service" {
+		// Many objects that name a Service are not policies, and have nothing to do with Gateways.
+		if isGatewayKind(t.Kind) || isPolicy && t.Kind == "Service" {
 			p.Targets = append(p.Targets, t)
 		}
 	}
