@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -120,6 +121,57 @@ func TestEveryCommandReportsProxyFaultOnce(t *testing.T) {
 				t.Errorf("explain proxy: got %+v", e)
 			}
 		})
+	}
+}
+
+// markNotReady sets the Ready condition of all proxies to False.
+func markNotReady(o *inspect.Objects, reason string) {
+	for _, p := range o.Proxies {
+		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason}}
+	}
+}
+
+func TestServiceIsServedWhileEnvoyIsMissingOrHangs(t *testing.T) {
+	for _, reason := range []string{clusterv1.ReasonDataplaneUnavailable, "ApplyFailed"} {
+		t.Run(reason, func(t *testing.T) {
+			o := clitest.BaseObjects(t)
+			markNotReady(o, reason)
+
+			if p := status.Summarize(o).Problems; len(p) != 2 || p[0].Object != "Proxy edge-1" || p[1].Object != "Proxy edge-2" {
+				t.Errorf("status: got problems %+v, want only those of the two proxies", p)
+			}
+			if e := explainWeb(o); !e.Served || !e.Degraded {
+				t.Errorf("explain service: got %+v, want it served by proxies with a fault", e)
+			}
+			if e := explain.Address(o, netip.MustParseAddr("192.0.2.1")); !e.Served || !e.Degraded {
+				t.Errorf("explain address: got %+v, want it served by proxies with a fault", e)
+			}
+		})
+	}
+}
+
+func TestServiceIsNotServedByProxiesThatLostTheirRules(t *testing.T) {
+	o := clitest.BaseObjects(t)
+	markNotReady(o, "RepairFailed")
+	if e := explainWeb(o); e.Served {
+		t.Errorf("got %+v, want a failure", e)
+	}
+}
+
+func TestRouteIsNotServedWithoutAnyEnvoy(t *testing.T) {
+	scenario := clitest.Scenario{Sections: map[string]string{"include": "routes.yaml"}}
+	o := scenario.Objects(t)
+	shop := types.NamespacedName{Namespace: "prod-eu", Name: "shop-lpshtsxqyc"}
+	markNotReady(o, clusterv1.ReasonDataplaneUnavailable)
+
+	e := explain.Route(o, shop)
+	if failure := e.FirstFailure(); failure == nil || failure.Reason != clusterv1.ReasonDataplaneUnavailable {
+		t.Errorf("without any Envoy: got %+v, want the failure DataplaneUnavailable", e)
+	}
+
+	o.Proxy("edge-1").Status.Conditions = nil
+	if e := explain.Route(o, shop); !e.Served || !e.Degraded {
+		t.Errorf("with one Envoy: got %+v, want it served, and a proxy with a fault", e)
 	}
 }
 

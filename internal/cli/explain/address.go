@@ -294,7 +294,7 @@ func servingStage(o *inspect.Objects, a netip.Addr, entry *v1alpha1.Address) out
 	serving := 0
 	for _, v := range inspect.ProxyViews(o, entry.Spec.ProxyPool) {
 		state, text, since := inspect.ProxyState(o, v)
-		if state == output.OK || state == output.Warning {
+		if state == output.OK || state == output.Warning || inspect.ForwardsDespiteFault(v) {
 			serving++
 		}
 		if h := inspect.HealthOf(o, v); affectsHolder(o, h, entry) {

@@ -115,7 +115,8 @@ func onProxies(n int) string {
 // confirmed that all live proxies applied l.
 func proxyEvidence(o *inspect.Objects, l *clusterv1.LoadBalancer, v *proxystate.Proxy, programmed bool) output.Evidence {
 	state, text, since := inspect.ProxyState(o, v)
-	if state != output.OK {
+	keepsServing := programmed && inspect.ForwardsDespiteFault(v)
+	if state != output.OK && !keepsServing {
 		return output.Evidence{State: state, Text: v.Name + ": " + text, Since: since}
 	}
 	if report := v.Reports[l.Namespace]; report != nil {

@@ -219,9 +219,11 @@ func routeProxyStages(o *inspect.Objects, r *v1alpha1.Route) []output.Stage {
 	}
 
 	s := output.Stage{Name: "proxies", State: output.Warning, Reason: reasonProxyFault}
-	serving := 0
+	serving, causeIfNone := 0, clusterv1.ReasonNoProxies
 	for _, v := range inspect.ProxyViews(o, class.Spec.Proxy.Pool) {
-		if v.Serving() {
+		if v.Serving() && v.NotReady == clusterv1.ReasonDataplaneUnavailable {
+			causeIfNone = v.NotReady
+		} else if v.Serving() {
 			serving++
 		}
 		if h := inspect.HealthOf(o, v); h.AffectsRoute(o, r) {
@@ -234,7 +236,7 @@ func routeProxyStages(o *inspect.Objects, r *v1alpha1.Route) []output.Stage {
 
 	s.Message = fmt.Sprintf("%s; proxies with a fault: %d", onProxies(serving), len(s.Evidence))
 	if serving == 0 {
-		s.State, s.Reason = output.Broken, clusterv1.ReasonNoProxies
+		s.State, s.Reason = output.Broken, causeIfNone
 	}
 	return []output.Stage{s}
 }

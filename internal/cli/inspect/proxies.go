@@ -77,6 +77,12 @@ func ProxyState(o *Objects, v *proxystate.Proxy) (output.State, string, *metav1.
 	return output.OK, fmt.Sprintf("live (Lease renewed %s ago)", output.FormatDuration(ago)), nil
 }
 
+// ForwardsDespiteFault reports whether a proxy that is not ready still forwards TCP and UDP. It does if its Envoy is
+// missing or hangs, or if it keeps its previous configuration.
+func ForwardsDespiteFault(v *proxystate.Proxy) bool {
+	return v.Serving() && (v.NotReady == clusterv1.ReasonDataplaneUnavailable || v.NotReady == "ApplyFailed")
+}
+
 // hubChangedCondition returns the HubChanged condition if the proxy is keeping its last configuration
 // because the hub was restored or replaced, and nil otherwise.
 func hubChangedCondition(p *v1alpha1.Proxy) *metav1.Condition {

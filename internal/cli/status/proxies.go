@@ -37,7 +37,7 @@ func (v *Overview) addProxies(o *inspect.Objects, titles map[string]string) prox
 
 	live := 0
 	for _, view := range inspect.ProxyViews(o, "") {
-		if state, _, _ := inspect.ProxyState(o, view); state == output.OK {
+		if state, _, _ := inspect.ProxyState(o, view); state == output.OK || inspect.ForwardsDespiteFault(view) {
 			live++
 		}
 		h := inspect.HealthOf(o, view)
