@@ -1,10 +1,12 @@
 package app
 
 import (
+	"errors"
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane/host/feature"
+	"golang.org/x/sys/unix"
 )
 
 // nftablesAdvice is the fix for a host on which the default data plane cannot run. The builtin data plane needs no
@@ -12,8 +14,8 @@ import (
 const nftablesAdvice = "run the proxy with CAP_NET_ADMIN and CAP_NET_RAW on a kernel with nftables, " +
 	"or as an ordinary user with --dataplane=builtin"
 
-// missingKernelFeatures tests the kernel, and logs what it lacks. The proxy starts even without a required
-// feature, so that its status can name the cause.
+// missingKernelFeatures tests the kernel, and logs what it lacks. Unless nftables is missing altogether, the
+// proxy starts even without a required feature, so that its status can name the cause.
 func (o *ProxyOptions) missingKernelFeatures() []v1alpha1.KernelFeature {
 	var components []feature.Component
 	if o.Dataplane == "nftables" {
@@ -40,4 +42,10 @@ func (o *ProxyOptions) missingKernelFeatures() []v1alpha1.KernelFeature {
 		o.Logger.Error("the kernel lacks a required feature; " + nftablesAdvice)
 	}
 	return missing
+}
+
+// lacksNFTables reports whether the data plane failed to start with err for lack of a privilege or a kernel feature.
+func lacksNFTables(err error, missing []v1alpha1.KernelFeature) bool {
+	lacksFeature := slices.ContainsFunc(missing, func(f v1alpha1.KernelFeature) bool { return f.Required })
+	return errors.Is(err, unix.EPERM) || errors.Is(err, unix.EPROTONOSUPPORT) || err != nil && lacksFeature
 }

@@ -127,7 +127,7 @@ func runProxy(ctx context.Context, o ProxyOptions, removed func() bool) error {
 		Logger: log, Registerer: registry, BindAs: o.BindAs, Ports: ports, ConnectAttempts: o.ConnectAttempts, Suspect: checker.Suspect,
 		NodePorts: o.NodePorts,
 	})
-	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EPROTONOSUPPORT) {
+	if lacksNFTables(err, missingFeatures) {
 		return fmt.Errorf("%w; %s", err, nftablesAdvice)
 	}
 	if err != nil {
