@@ -155,7 +155,8 @@ func unresolvedFailure(events []EventLine) *EventLine {
 func failsRequests(reason string) bool {
 	switch reason {
 	case feedback.ReasonIngressRejected, feedback.ReasonInvalidBackend, feedback.ReasonNoReadyPods,
-		feedback.ReasonInvalidIngressClass, clusterv1.ReasonRequestsRefused, v1alpha1.ReasonHostnameNotAllowed:
+		feedback.ReasonInvalidIngressClass, clusterv1.ReasonRequestsRefused, v1alpha1.ReasonHostnameNotAllowed,
+		clusterv1.ReasonNotServed:
 		return true
 	}
 	return clusterv1.IsTrafficFailure(reason)

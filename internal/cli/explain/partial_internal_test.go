@@ -13,6 +13,7 @@ import (
 func TestIngressFailsUntilItIsReadyAgain(t *testing.T) {
 	for reasons, want := range map[string]bool{
 		"Programmed IngressRejected": true,
+		"Programmed NotServed":       true,
 		"IngressRejected Programmed": false,
 		"Programmed NodePortBypass":  false,
 	} {
