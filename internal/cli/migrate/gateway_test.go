@@ -70,6 +70,7 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 	}
 	const onService = `targetRefs: [{group: "", kind: Service, name: web}]`
 	backendTLS := shopObjectYAML("gateway.kgateway.dev/v1alpha1", "BackendConfigPolicy", "old", onService+`, tls: {secretRef: {name: ca}}`)
+	onNamespace := shopObjectYAML("example.com/v1", "AccessPolicy", "all", `targetRef: {group: "", kind: Namespace, name: shop}`)
 	canary := shopObjectYAML("flagger.app/v1beta1", "Canary", "web", `targetRef: {apiVersion: v1, kind: Service, name: web}`)
 	const kong = "---\napiVersion: configuration.konghq.com/v1\nkind: KongClusterPlugin\n" +
 		"metadata: {name: keys, labels: {global: 'true'}}\nplugin: key-auth\n"
@@ -86,6 +87,7 @@ func TestCheckOfGatewayRoute(t *testing.T) {
 		"unknown policy":     {plain + shopObjectYAML("example.com/v1", "Guard", "a", onEditor+`level: 1`), Blocked, "Guard shop/a targets"},
 		"harmless policy":    {plain + compression, Blocked, "BackendTrafficPolicy shop/old targets"},
 		"backend policy":     {plain + backendTLS, Blocked, "BackendConfigPolicy shop/old targets Service shop/web"},
+		"namespace policy":   {plain + onNamespace, Blocked, "AccessPolicy shop/all targets HTTPRoute"},
 		"not a policy":       {plain + canary, Ready, "Routes: 1 ready"},
 		"missing Gateway":    {editorRouteYAML("") + passwords, Blocked, "does not apply it"},
 		"filter":             {filtered, Blocked, "the filter Middleware sso gets status 500"},

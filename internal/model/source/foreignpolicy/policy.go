@@ -38,6 +38,9 @@ func (p *Policy) Selects(kind string, o metav1.Object) bool {
 
 // Selects reports whether t selects an object of the given kind.
 func (t Target) Selects(kind string, o metav1.Object) bool {
+	if t.Kind == "Namespace" {
+		return isGatewayKind(kind) && t.Name == o.GetNamespace()
+	}
 	return t.Kind == kind &&
 		(t.Name == "" || t.Name == o.GetName()) &&
 		(t.Namespace == "" || t.Namespace == o.GetNamespace()) &&
@@ -56,7 +59,7 @@ func Parse(o *unstructured.Unstructured) *Policy {
 	for _, ref := range targetReferences(kind.Group, spec) {
 		t := parseTarget(as[object](ref), o.GetNamespace())
 		// Many objects that name a Service are not policies, and have nothing to do with Gateways.
-		if isGatewayKind(t.Kind) || isPolicy && t.Kind == "Service" {
+		if isGatewayKind(t.Kind) || isPolicy && (t.Kind == "Service" || t.Kind == "Namespace") {
 			p.Targets = append(p.Targets, t)
 		}
 	}

@@ -34,7 +34,7 @@ func (f *Findings) changef(format string, args ...any) {
 	f.Changes = append(f.Changes, fmt.Sprintf(format, args...))
 }
 
-// add adds the problems that are not nil.
+// add counts an ignored setting as a change, and any other problem as a blocker. Problems may be nil.
 func (f *Findings) add(problems ...*diagnostic.Problem) {
 	for _, problem := range problems {
 		switch {
