@@ -168,3 +168,35 @@ func TestRouteTranslatesEveryFieldOfAVirtualHost(t *testing.T) {
 		t.Errorf("these fields have no effect; convert them, and set them in validHosts: %q", ignored)
 	}
 }
+
+func TestRouteTranslatesEveryFieldOfABackend(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{Name: "edge"}
+	class.Spec = v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"public"}}
+	examples := func() (backends []*v1alpha1.RouteBackend) {
+		const valid = `
+- {name: web, port: 80, protocol: HTTPS, serverName: a.example.com, connectTimeout: 1s, balancing: {algorithm: RoundRobin, slowStart: 5s}}
+- {name: web, port: 80, nodePort: true}`
+		if err := yaml.UnmarshalStrict([]byte(valid), &backends); err != nil {
+			t.Fatal(err)
+		}
+		return backends
+	}
+
+	ignored := fields.Ignored(examples, func(backend *v1alpha1.RouteBackend) any {
+		route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{
+			ClassName:    class.Name,
+			LoadBalancer: "ingress",
+			Backends:     []v1alpha1.RouteBackend{*backend},
+			VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: []string{"a.example.com"}, Rules: []v1alpha1.RouteRule{{Backend: "web"}}}},
+		}}
+		model, _ := translate.Route(route, class, &v1alpha1.Tenant{}, nil)
+		return model
+	})
+	// These fields describe the targets, which become a Pool. The settings for TLS have their own tests.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool {
+		return slices.Contains([]string{"Selector", "Port", "IPFamily", "SkipProbes"}, path) || strings.HasPrefix(path, "TLS")
+	})
+	if len(ignored) > 0 {
+		t.Errorf("these fields have no effect; convert them in addBackend, and set them in the examples: %q", ignored)
+	}
+}

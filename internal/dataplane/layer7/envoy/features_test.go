@@ -143,6 +143,34 @@ func TestEveryFieldOfARuleReachesEnvoy(t *testing.T) {
 	}
 }
 
+func TestEveryFieldOfABackendReachesEnvoy(t *testing.T) {
+	examples := func() []*lb.Backend {
+		verify := &lb.BackendTLS{ServerName: "a.example.com", CABundle: "bundle", SubjectAltNames: []string{"b.example.com"}}
+		return []*lb.Backend{
+			{HTTP2: true, TLS: true, ServerName: "a.example.com", ConnectTimeout: time.Second, RoundRobin: true, SlowStart: time.Second},
+			{TLS: true, Verify: verify, RuleRetries: true, HTTP1Upgrades: true},
+			{Affinity: true, Hashed: true},
+			{NodePort: true},
+		}
+	}
+	ignored := fields.Ignored(examples, func(settings *lb.Backend) any {
+		b := &layer7.Backend{Backend: *settings}
+		var clusters []string
+		for _, use := range httpUses(lb.BackendID{}, b) {
+			encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(cluster(use, b))
+			must(t, err)
+			clusters = append(clusters, string(encoded))
+		}
+		return clusters
+	})
+
+	// Package layer7 resolves the name of the client certificate. It also applies Affinity to the endpoints.
+	ignored = slices.DeleteFunc(ignored, func(path string) bool { return path == "Verify.ClientCertificate" || path == "Affinity" })
+	if len(ignored) > 0 {
+		t.Errorf("these fields have no effect; use them in cluster, and set them in the examples: %q", ignored)
+	}
+}
+
 func TestEnvoyImplementsEveryFeature(t *testing.T) {
 	if missing := lb.AllFeatures &^ new(Server).Features(); missing != 0 {
 		t.Errorf("Envoy does not support %s", missing)
