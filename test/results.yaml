@@ -1,12 +1,12 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
-agent-neighbors: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:30:29Z","seconds":38}
+agent-neighbors: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:03:55Z","seconds":61}
 announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
 api-servers: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:55:12Z","seconds":197}
 aws: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:15:20Z","seconds":501}
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
 bootstrap-clouds: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:29:01Z","seconds":28}
 capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
-capi: {"commit":"2d4a228cd52ab87bb16b585cce58b7153ebdc334","result":"passed","date":"2027-01-08T15:18:36Z","seconds":1267}
+capi: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:02:53Z","seconds":1448}
 capi-endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:57:29Z","seconds":1114}
 cgroup-v2: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:53:20Z","seconds":464}
 cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
@@ -54,5 +54,5 @@ soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","da
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
-upgrade: {"commit":"cd477ecf0cc166d98a5524f08387aa83f419ba7e","result":"passed","date":"2027-01-08T17:04:17Z","seconds":315,"lastFailure":"2027-01-05T18:44:33Z"}
+upgrade: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"failed","date":"2027-01-09T01:12:40Z","seconds":524,"lastFailure":"2027-01-09T01:12:40Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
