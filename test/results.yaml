@@ -24,7 +24,7 @@ dns: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","dat
 endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
-gateway-versions: {"commit":"5498942c336d2fb78035526cdf1f50c38a952bce","result":"passed","date":"2027-01-08T20:28:56Z","seconds":178,"lastFailure":"2027-01-08T17:09:22Z"}
+gateway-versions: {"commit":"1d78d76240312c6b6691910b58aa9e8029d6cf58","result":"passed","date":"2027-01-09T01:15:23Z","seconds":158,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:18:15Z","seconds":344}
 haproxy: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:25:57Z","seconds":58}
 http: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:06:23Z","seconds":112}
@@ -49,7 +49,7 @@ rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed"
 schema: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:34:40Z","seconds":85}
 services: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:40:49Z","seconds":844}
 simulation: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:12:20Z","seconds":64}
-slow-api: {"commit":"d8d64d50830c86e9cadf029b2a451a3a0e4ab520","result":"passed","date":"2027-01-08T17:18:16Z","seconds":729}
+slow-api: {"commit":"1d78d76240312c6b6691910b58aa9e8029d6cf58","result":"passed","date":"2027-01-09T01:25:04Z","seconds":739}
 soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
