@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"syscall"
 
 	"fairlead.dev/fairlead/test/framework/netns"
@@ -30,6 +31,8 @@ type topology struct {
 	edges, clients []*netns.Namespace
 	// dials limits concurrent connection attempts, because each one occupies an OS thread.
 	dials chan struct{}
+	// fastOpens counts the connections that have used TCP Fast Open.
+	fastOpens atomic.Uint32
 }
 
 // newNamespacedNetwork creates the network namespaces and assigns the node addresses of all
@@ -97,9 +100,20 @@ func (w *topology) dialProxy(number int) traffic.Dial {
 		var dialer net.Dialer
 		if traffic.ClientSpeaksFirst(ctx) {
 			dialer.Control = connectOnWrite
+			dialer.LocalAddr = &net.TCPAddr{Port: w.nextFastOpenPort()}
 		}
 		return w.clients[number-1].Dial(ctx, dialer, network, address)
 	}
+}
+
+// nextFastOpenPort returns the source port that has been unused for the longest time.
+//
+// The kernel can choose the same port again within seconds. If the previous connection ended with a reset,
+// the proxy's conntrack may still consider it established. Conntrack recovers from that when the server
+// acknowledges a whole SYN, but a server without Fast Open leaves out the SYN's data. The connection then hangs.
+func (w *topology) nextFastOpenPort() int {
+	const first, count = 10000, 20000 // These are below the kernel's ephemeral ports.
+	return first + int(w.fastOpens.Add(1)%count)
 }
 
 // connectOnWrite uses TCP Fast Open, so that the kernel sends the first bytes right after the handshake, as for a
