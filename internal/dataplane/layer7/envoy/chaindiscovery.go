@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
 	"fairlead.dev/fairlead/internal/model/lb"
@@ -33,30 +35,43 @@ type filterChain struct {
 	policy lb.TLSPolicy
 }
 
+// newGate returns an empty filter chain for which a listener with the given chains waits, and which no host uses.
+//
+// Envoy 1.40 activates a listener when its last chain is ready, but passes chains to its worker threads only
+// afterward. The workers meanwhile close the connections that select those chains. The gate is sent after all
+// other chains, so that only it is late.
+func newGate(listenerName string, chains map[string]*filterChain) *filterChain {
+	names := strings.Join(slices.Sorted(maps.Keys(chains)), "\n")
+	name := listenerName + "/_gate/" + contentHash([]byte(names))
+	return &filterChain{resource: newResource(chainType, name, encode(&listenerv3.FilterChain{Name: name}))}
+}
+
 // sendRequestedChains sends the TLS filter chains that Envoy's listeners are waiting for, and returns once
 // Envoy has accepted or rejected them. A chain holds the TLS settings of a host, and is a separate xDS
 // resource. They go in batches, because Envoy needs temporary memory to load their certificates.
 func (s *session) sendRequestedChains(ctx context.Context) error {
-	// One chain of each listener goes last, so that the listeners of a new Envoy open together.
-	var first, last []*filterChain
+	var chains, gates []*filterChain
 	for _, l := range s.listeners {
-		var missing []*filterChain
 		for _, chain := range l.chains {
 			if s.needsChain(chain) {
-				missing = append(missing, chain)
+				chains = append(chains, chain)
 			}
 		}
-		split := max(len(missing)-1, 0)
-		first = append(first, missing[:split]...)
-		last = append(last, missing[split:]...)
+		if l.gate != nil && s.needsChain(l.gate) {
+			gates = append(gates, l.gate)
+		}
 	}
 
-	for batch := range slices.Chunk(slices.Concat(first, last), chainsPerBatch) {
+	for batch := range slices.Chunk(chains, chainsPerBatch) {
 		if err := s.sendChains(ctx, batch); err != nil {
 			return err
 		}
 	}
-	return nil
+	if len(gates) == 0 {
+		return nil
+	}
+	// All gates share a batch, so that the listeners of a new Envoy open together.
+	return s.sendChains(ctx, gates)
 }
 
 // needsChain omits a rejected chain until Envoy requests it again or one of its certificates changes.

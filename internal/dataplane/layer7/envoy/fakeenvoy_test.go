@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -249,6 +250,11 @@ func (e *fakeEnvoy) names(typeURL string) []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Sorted(maps.Keys(e.resources[typeURL]))
+}
+
+// chainsOfHosts returns the names of all filter chains except the gates.
+func (e *fakeEnvoy) chainsOfHosts() []string {
+	return slices.DeleteFunc(e.names(chainType), func(name string) bool { return strings.Contains(name, "/_gate/") })
 }
 
 func (e *fakeEnvoy) takeUpdates() []string {

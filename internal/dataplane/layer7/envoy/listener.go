@@ -32,6 +32,8 @@ type listener struct {
 	tables   []*resource
 	chains   map[string]*filterChain
 	problems []lb.Problem
+	// gate is the result of newGate for resource. It is nil without TLS.
+	gate *filterChain
 	// selection describes resource.
 	selection selection
 	// changedBy holds the tenants whose changes to the selection are applied, and delayed the other ones.
@@ -179,11 +181,13 @@ func (l *listener) assembleTLS(previous *listener, paced map[lb.TenantID]bool) {
 		// If this selects a chain that has been removed, Envoy closes the connection.
 		l.selection = previous.selection
 		l.resource = previous.resource
+		l.gate = previous.gate
 		return
 	}
 
 	l.selection = l.newSelection(chains, withoutSNI)
 	name := listenerName(l.source)
+	l.gate = newGate(name, l.chains)
 	encoded := l.encodeBehindProxies(&listenerv3.Listener{
 		Name:    name,
 		Address: socketAddress(l.source.Bind),

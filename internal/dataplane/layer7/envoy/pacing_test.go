@@ -59,7 +59,7 @@ func TestDelayedHostIsServedOnceEnvoyHasFreedTheMemory(t *testing.T) {
 	if problems := applyAndWait(t, f.server, config); len(problems) > 0 {
 		t.Errorf("got %+v after the drain, want no problems", problems)
 	}
-	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/b.test")
+	f.expect("filter chains", withoutHashes(f.chainsOfHosts()), secureName+"/b.test")
 }
 
 func TestReplacedPortsPaceTheirTenant(t *testing.T) {
@@ -137,7 +137,7 @@ func TestPacedHostDoesNotKeepRejectedCertificate(t *testing.T) {
 	f.certificates[old] = refusedCertificate()
 	f.apply(shared("a.test", next), shared("b.test", old))
 
-	if chains := withoutHashes(f.names(chainType)); slices.Contains(chains, secureName+"/_old") {
+	if chains := withoutHashes(f.chainsOfHosts()); slices.Contains(chains, secureName+"/_old") {
 		t.Errorf("got the chains %q, want none with the placeholder of the rejected certificate", chains)
 	}
 }
@@ -146,14 +146,14 @@ func TestPacedPassthroughWildcardDoesNotKeepReservedName(t *testing.T) {
 	f := newFixture(t)
 	wildcard := &lb.Host{Name: "*.test", Tenant: "green", Passthrough: []lb.Share{{Weight: 1}}}
 	f.apply(wildcard)
-	if len(f.names(chainType)) != 1 {
-		t.Fatalf("got the chains %q, want one for the wildcard", f.names(chainType))
+	if len(f.chainsOfHosts()) != 1 {
+		t.Fatalf("got the chains %q, want one for the wildcard", f.chainsOfHosts())
 	}
 	p := f.server.newest().pacer
 	p.charge("green", defaultMemoryLimit)
 
 	applyAndWait(t, f.server, f.config(wildcard, &lb.Host{Name: "reserved.test"}))
-	if chains := f.names(chainType); len(chains) > 0 {
+	if chains := f.chainsOfHosts(); len(chains) > 0 {
 		t.Errorf("got the chains %q, want none until the listener refuses the reserved name", chains)
 	}
 	if charged := p.retained["blue"].bytes; charged > 0 {

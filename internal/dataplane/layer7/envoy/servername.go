@@ -21,7 +21,8 @@ const closeChain = "close"
 // then the default host. The server_names of a chain cannot do this, because their wildcards match any
 // number of labels. withoutSNI is the result of chainWithoutSNI.
 func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xdsmatcherv3.Matcher {
-	exact := map[string]*xdsmatcherv3.Matcher_OnMatch{}
+	// Envoy requests only the chains that the matcher names. The gate's name is not a valid hostname.
+	exact := map[string]*xdsmatcherv3.Matcher_OnMatch{l.gate.Name: useChain(l.gate.Name)}
 	var wildcards []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher
 	refuse := useChain(closeChain)
 	fallback := refuse
@@ -50,16 +51,13 @@ func (l *listener) chainMatcher(chains hostChains, withoutSNI *filterChain) *xds
 		wildcards = append(wildcards, anyName)
 	}
 
-	// Each step is the OnNoMatch of the one before it. Envoy rejects an empty list or map.
-	matcher := &xdsmatcherv3.Matcher{OnNoMatch: fallback}
+	// Each step is the OnNoMatch of the one before it. Envoy rejects an empty list.
 	if len(wildcards) > 0 {
+		matcher := &xdsmatcherv3.Matcher{OnNoMatch: fallback}
 		matcher.MatcherType = &xdsmatcherv3.Matcher_MatcherList_{MatcherList: &xdsmatcherv3.Matcher_MatcherList{Matchers: wildcards}}
 		fallback = &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Matcher{Matcher: matcher}}
 	}
-	if len(exact) > 0 {
-		matcher = &xdsmatcherv3.Matcher{MatcherType: matchExactNames(exact), OnNoMatch: fallback}
-	}
-	return matcher
+	return &xdsmatcherv3.Matcher{MatcherType: matchExactNames(exact), OnNoMatch: fallback}
 }
 
 // hostsToMatch returns the hosts that need an entry in the matcher that selects a TLS filter chain by server

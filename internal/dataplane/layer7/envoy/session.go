@@ -392,6 +392,9 @@ func (s *session) replaceListeners(ctx context.Context, c *layer7.Config) error 
 		for _, chain := range l.chains {
 			chains = append(chains, chain.resource)
 		}
+		if l.gate != nil {
+			chains = append(chains, l.gate.resource)
+		}
 	}
 
 	// The tables go first, so that a new listener finds its table at once.

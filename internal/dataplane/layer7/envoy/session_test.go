@@ -188,7 +188,7 @@ func TestRejectedCertificateAffectsOnlyItsHost(t *testing.T) {
 	good, bad := f.host("a.test", f.rule("good", "/")), f.host("b.test", f.rule("bad", "/"))
 	f.certificates[bad.Certificate] = refusedCertificate()
 	f.expect("rejected Routes", f.apply(good, bad), "bad")
-	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/a.test")
+	f.expect("filter chains", withoutHashes(f.chainsOfHosts()), secureName+"/a.test")
 
 	f.certificates[bad.Certificate] = golden.Certificate()
 	f.expect("rejected Routes after the renewal", f.apply(good, bad))
@@ -221,7 +221,7 @@ func TestRejectedChainAffectsOnlyItsHost(t *testing.T) {
 	good.Listener = &lb.RouteListener{ListenerID: lb.ListenerID{Hostname: good.Name}}
 	bad.Listener = &lb.RouteListener{ListenerID: lb.ListenerID{Hostname: bad.Name}, ClientCABundle: "refused!"}
 	f.expect("rejected Routes", f.apply(good, bad), "bad")
-	f.expect("filter chains", withoutHashes(f.names(chainType)), secureName+"/a.test")
+	f.expect("filter chains", withoutHashes(f.chainsOfHosts()), secureName+"/a.test")
 }
 
 func TestRejectedChainIsSentAgainOnlyWithAnotherCertificate(t *testing.T) {
@@ -262,7 +262,7 @@ func TestNewHostsSendOnlyTheChainsOfNewCertificates(t *testing.T) {
 
 	f.apply(a, b, c)
 	chains := slices.DeleteFunc(f.takeUpdates(), func(update string) bool { return !strings.HasPrefix(update, "FilterChain") })
-	f.expect("new chains", withoutHashes(chains), "FilterChain "+secureName+"/_c.test")
+	f.expect("new chains", withoutHashes(chains), "FilterChain "+secureName+"/_c.test", "FilterChain "+secureName+"/_gate")
 	f.expect("temporary clusters", f.names(clusterType))
 }
 

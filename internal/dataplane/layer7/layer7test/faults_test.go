@@ -324,3 +324,46 @@ func TestEnvoyCompletesLateHandshakeDuringUpgrade(t *testing.T) {
 		t.Errorf("the handshake of a connection from before the upgrade: %v", err)
 	}
 }
+
+// TestEnvoyCompletesHandshakesWhileTLSSettingsChange moves all hosts to other Secrets, which replaces their
+// filter chains.
+func TestEnvoyCompletesHandshakesWhileTLSSettingsChange(t *testing.T) {
+	const hostCount, changes, clientCount = 20, 15, 4
+	e := newEnv(t, startEnvoy(t), 221)
+	hostname := func(number int) string { return fmt.Sprintf("host-%d.test", number%hostCount) }
+	useSecrets := func(version int) {
+		var hosts []*lb.Host
+		for number := range hostCount {
+			host := e.host(fmt.Sprint(hostname(number), "-", version), e.all("a"))
+			host.Name = hostname(number)
+			hosts = append(hosts, host)
+		}
+		e.apply(hosts...)
+	}
+	useSecrets(0)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var started, failed atomic.Int64
+	var clients sync.WaitGroup
+	for range clientCount {
+		clients.Go(func() {
+			for ctx.Err() == nil {
+				name := hostname(int(started.Add(1)))
+				conn, err := tls.Dial("tcp", e.secure.Bind.String(), &tls.Config{ServerName: name, InsecureSkipVerify: true})
+				if err == nil {
+					conn.Close()
+				} else if failed.Add(1) == 1 {
+					t.Errorf("handshake with %s: %v", name, err)
+				}
+			}
+		})
+	}
+
+	for version := 1; version <= changes; version++ {
+		useSecrets(version)
+	}
+	cancel()
+	clients.Wait()
+	t.Logf("%d of %d handshakes failed", failed.Load(), started.Load())
+}

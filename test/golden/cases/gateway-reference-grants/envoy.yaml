@@ -8,6 +8,19 @@ fcds_config:
     ads: {}
     initial_fetch_timeout: 0s
 filter_chain_matcher:
+  matcher_tree:
+    exact_match_map:
+      map:
+        192.0.2.1:443/_gate/HASH:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: 192.0.2.1:443/_gate/HASH
+    input:
+      name: server-name
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
     action:
       name: chain
@@ -42,6 +55,19 @@ fcds_config:
     ads: {}
     initial_fetch_timeout: 0s
 filter_chain_matcher:
+  matcher_tree:
+    exact_match_map:
+      map:
+        192.0.2.1:8443/_gate/HASH:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: 192.0.2.1:8443/_gate/HASH
+    input:
+      name: server-name
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
     action:
       name: chain
@@ -589,6 +615,12 @@ transport_socket:
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
+name: 192.0.2.1:443/_gate/HASH
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
+name: 192.0.2.1:8443/_gate/HASH
 ---
 '@type': type.googleapis.com/envoy.config.route.v3.RouteConfiguration
 ignore_port_in_host_matching: true

@@ -11,6 +11,12 @@ filter_chain_matcher:
   matcher_tree:
     exact_match_map:
       map:
+        192.0.2.1:443/_gate/HASH:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: 192.0.2.1:443/_gate/HASH
         tls-only.example.com:
           action:
             name: chain
@@ -643,6 +649,9 @@ tcp_keepalive:
   keepalive_interval: 10
   keepalive_probes: 3
   keepalive_time: 30
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
+name: 192.0.2.1:443/_gate/HASH
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:

@@ -8,6 +8,19 @@ fcds_config:
     ads: {}
     initial_fetch_timeout: 0s
 filter_chain_matcher:
+  matcher_tree:
+    exact_match_map:
+      map:
+        192.0.2.1:443/_gate/HASH:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: 192.0.2.1:443/_gate/HASH
+    input:
+      name: server-name
+      typed_config:
+        '@type': type.googleapis.com/envoy.extensions.matching.common_inputs.network.v3.ServerNameInput
   on_no_match:
     action:
       name: chain
@@ -630,6 +643,9 @@ tcp_keepalive:
   keepalive_interval: 10
   keepalive_probes: 3
   keepalive_time: 30
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
+name: 192.0.2.1:443/_gate/HASH
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:

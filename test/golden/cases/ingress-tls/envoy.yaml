@@ -11,6 +11,12 @@ filter_chain_matcher:
   matcher_tree:
     exact_match_map:
       map:
+        192.0.2.1:443/_gate/HASH:
+          action:
+            name: chain
+            typed_config:
+              '@type': type.googleapis.com/google.protobuf.StringValue
+              value: 192.0.2.1:443/_gate/HASH
         a.b.example.com:
           action:
             name: chain
@@ -1212,6 +1218,9 @@ transport_socket:
         sds_config:
           ads: {}
 transport_socket_connect_timeout: 10s
+---
+'@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
+name: 192.0.2.1:443/_gate/HASH
 ---
 '@type': type.googleapis.com/envoy.config.listener.v3.FilterChain
 filters:
