@@ -127,7 +127,7 @@ func TestFenceAppliesBeforeInitialSync(t *testing.T) {
 			t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 		}
 		w.list(l, a, proxytest.Class())
-		advance(20 * time.Millisecond)
+		advance(report.MaxStatusInterval) // The proxy may have just registered, and rate-limits its status updates.
 		if st := w.status(); len(st.Conditions) != 1 || st.Conditions[0].Reason != report.ReasonFenced {
 			t.Errorf("status = %+v after the initial sync, want Fenced", st)
 		}

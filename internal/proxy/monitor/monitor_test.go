@@ -66,6 +66,7 @@ func run(t *testing.T, test func(*env)) {
 		e.clientsOf = serviceAddress
 		e.SetPeers(e)
 		go e.Run(t.Context(), func() {})
+		synctest.Wait() // Run reads the options, which tests may change.
 		e.setHealth(lb.Healthy, lb.Healthy)
 		test(e)
 	})
