@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/tunnel/aliastable"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -111,8 +112,9 @@ func TestTargetsMoveToAliasesAndBack(t *testing.T) {
 	}))
 	ingress, route := w.createIngress("shop", "shop")
 	waitForTable("map[2:{10.244.9.1 [8080 9090] []}]")
+	podSet := hubname.PodSetPrefix(w.clusterID, "shop")
 	w.waitFor(w.hub, route, "a backend with Pods", func() bool {
-		return len(route.Spec.Backends) == 1 && strings.HasPrefix(route.Spec.Backends[0].Selector[v1alpha1.LabelPods], "shop-pods")
+		return len(route.Spec.Backends) == 1 && strings.HasPrefix(route.Spec.Backends[0].Selector[v1alpha1.LabelPods], podSet)
 	})
 	w.must(w.tenant.api.Delete(t.Context(), ingress))
 	w.waitForGone(w.tenant, ingress)

@@ -22,7 +22,7 @@ func TestBurstWriteCount(t *testing.T) {
 	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2") // A second Node is needed because the agent does not drain the last Node, even if the autoscaler taints it.
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	count := w.countWrites()
 	began := time.Now()
 	numbers := make(chan int)
@@ -85,11 +85,11 @@ func TestBurstWriteCount(t *testing.T) {
 		t.Errorf("too many writes: got %d for %d Services", sum, services)
 	}
 	w.patchNode("n1", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.create("last")
 	w.waitForPublished("last")
 	for _, x := range count.writes() {
-		if x.Name != "nodes-0" && x.Name != "last" && x.Name != w.lbKey("last").Name && x.Resource != "events" {
+		if x.Name != w.nodeGroup() && x.Name != "last" && x.Name != w.lbKey("last").Name && x.Resource != "events" {
 			t.Errorf("unexpected write after a Node change: %s %s %s", x.Verb, x.Resource, x.Name)
 		}
 	}

@@ -21,6 +21,8 @@ import (
 	"fairlead.dev/fairlead/internal/install/leftovers"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
@@ -128,6 +130,7 @@ type testEnv struct {
 	testing.TB
 	clusters
 	hubNamespace, namespace string
+	clusterID               clusterid.ID
 	manager                 *fakeManager
 	agentHub, agentTenant   *rest.Config
 	writing                 sync.RWMutex // See writeBarrier.
@@ -209,7 +212,11 @@ func (w *testEnv) createTenant() {
 	// Most tests write EndpointSlices without Pods.
 	w.createInHub(&v1alpha1.Tenant{ObjectMeta: name, Spec: v1alpha1.TenantSpec{ExternalEndpointNamespaces: []string{"*"}}})
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
+	w.clusterID = clusterid.FromUID(string(system.UID))
 }
+
+// nodeGroup returns the name of the first TargetGroup of the cluster's Nodes.
+func (w *testEnv) nodeGroup() string { return nodetargets.GroupName(w.clusterID, 0) }
 
 func (w *testEnv) updateTenant(change func(*v1alpha1.Tenant)) {
 	w.Helper()

@@ -35,7 +35,7 @@ func (w *testEnv) waitForAddressAnnotation(name string) string {
 
 func TestExposeNodePortService(t *testing.T) {
 	w := newTestEnv(t)
-	w.waitForGroup("nodes-0") // Its creation must not be counted below.
+	w.waitForNodes() // Its creation must not be counted below.
 	w.create("first")
 	w.waitForReason("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
 	count := w.countWrites()

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -276,5 +277,38 @@ func TestBackendAvoidsConflictsAndLoops(t *testing.T) {
 	w.setCloudIngress("web", fmt.Sprintf(`[{"ip":%q},{"ip":"10.9.0.1"}]`, address))
 	w.patch("web", `{"metadata":{"labels":{"again":"2"}}}`)
 	w.setCloudIngress("web", fmt.Sprintf(`[{"ip":%q},{"ip":"10.9.0.2"}]`, address))
+	w.waitForBackend("web", "10.9.0.2")
+}
+
+func TestPreviousClustersLoadBalancerStaysTargetUntilPodsAreReady(t *testing.T) {
+	w := newCloudEnv(t)
+	w.create("web", fronted)
+	w.setCloudIngress("web", `[{"ip":"10.9.0.1"}]`)
+	g := w.waitForBackend("web", "10.9.0.1")
+	w.waitForAddressAnnotation("web")
+
+	w.stop()
+	l, err := w.loadBalancer(t.Context(), "web")
+	w.must(err)
+	for _, o := range []client.Object{l, g} {
+		w.must(w.hub.api.Patch(t.Context(), o, jsonMerge(`{"metadata":{"annotations":{"fairlead.dev/cluster-id":"previous"}}}`)))
+	}
+	w.setCloudIngress("web", `[{"ip":"10.9.0.2"}]`)
+	w.start()
+
+	w.waitForService("web", "waits for its Pods", func(s *v1.Service) error {
+		isWaiting := func(c metav1.Condition) bool { return c.Reason == feedback.ReasonServedByPreviousCluster }
+		if !slices.ContainsFunc(s.Status.Conditions, isWaiting) {
+			return fmt.Errorf("got the conditions %+v", s.Status.Conditions)
+		}
+		return nil
+	})
+	w.waitForBackend("web", "10.9.0.1")
+
+	w.must(w.tenant.api.Create(t.Context(), &discoveryv1.EndpointSlice{
+		ObjectMeta:  metav1.ObjectMeta{Namespace: w.namespace, Name: "web", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{"10.244.0.5"}}},
+	}))
 	w.waitForBackend("web", "10.9.0.2")
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -14,11 +15,14 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	"fairlead.dev/fairlead/internal/util/version"
 	"fairlead.dev/fairlead/internal/util/wake"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -131,6 +135,7 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	}
 	content := leaseContent{
 		clusterUID:           l.session.clusterUID,
+		clusterID:            l.session.clusterID,
 		epoch:                l.session.syncedEpoch.Load(),
 		apiServerUnreachable: l.tenantFailures >= unreachableAfter,
 	}
@@ -158,7 +163,7 @@ func (l *leaseRenewer) checkIdentity(ctx context.Context) (sessionErr, err error
 	if err != nil {
 		l.tenantFailures++
 		l.log.Warn("failed to read from this cluster's API server", "err", err)
-		return nil, nil
+		return l.checkBinding(ctx), nil
 	}
 	l.tenantFailures = 0
 	if uid == l.session.clusterUID && time.Since(l.identityRead) < identityPeriod {
@@ -172,6 +177,21 @@ func (l *leaseRenewer) checkIdentity(ctx context.Context) (sessionErr, err error
 	}
 	l.identityRead = time.Now()
 	return l.session.validate(s), nil
+}
+
+// checkBinding is for an agent whose own cluster is unreachable. It returns errTenantRebound if another cluster has
+// replaced that one, because the Lease then belongs to the new agent.
+func (l *leaseRenewer) checkBinding(ctx context.Context) error {
+	lookup := &identityLookup{clusterUID: cachedResponse[string]{value: l.session.clusterUID, at: time.Now()}}
+	s, err := l.registrar.resumeLookup(ctx, lookup, renewalTimeout)
+	if err != nil {
+		l.log.Warn("failed to check that the Tenant is still bound to this cluster", "err", err)
+		return nil
+	}
+	if errors.Is(l.session.validate(s), errTenantRebound) {
+		return errTenantRebound
+	}
+	return nil
 }
 
 // checkLeaseRollback returns errHubRestored if the Lease in the hub is older than this agent's last
@@ -260,6 +280,7 @@ func leaseEpoch(l *coordinationv1.Lease) int64 {
 // leaseContent is what an agent's Lease tells the manager, besides that the agent is alive.
 type leaseContent struct {
 	clusterUID string
+	clusterID  clusterid.ID
 	// epoch is the last hub recovery after which the agent has rewritten its objects, or 0.
 	epoch                int64
 	apiServerUnreachable bool
@@ -270,6 +291,9 @@ func (c *Registrar) renewLease(ctx context.Context, content leaseContent, timeou
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	annotations := map[string]string{v1alpha1.AnnotationClusterUID: content.clusterUID, v1alpha1.AnnotationVersion: version.String()}
+	if content.clusterID != "" {
+		annotations[v1alpha1.AnnotationClusterID] = string(content.clusterID)
+	}
 	if content.epoch > 0 {
 		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(content.epoch, 10)
 	}
@@ -293,6 +317,41 @@ func (c *Registrar) renewLease(ctx context.Context, content leaseContent, timeou
 	return now, nil
 }
 
+// announceCluster writes the cluster's UID to the Lease, so that the manager binds an unbound Tenant to it.
+func (c *Registrar) announceCluster(ctx context.Context, uid string) error {
+	lease, err := c.getLease(ctx, requestTimeout)
+	if err != nil {
+		return err
+	}
+	id, err := c.resolveClusterID(ctx, uid, lease)
+	if err != nil {
+		return err
+	}
+	_, err = c.renewLease(ctx, leaseContent{clusterUID: uid, clusterID: id}, requestTimeout)
+	return err
+}
+
+// resolveClusterID reads what clusterid.Resolve needs besides the Lease, which may be nil.
+func (c *Registrar) resolveClusterID(ctx context.Context, uid string, lease *coordinationv1.Lease) (clusterid.ID, error) {
+	if lease != nil && lease.Annotations[v1alpha1.AnnotationClusterUID] == uid {
+		return clusterid.Of(lease), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	groups, nodes := &v1alpha1.TargetGroupList{}, &v1.NodeList{}
+	if err := c.hub.List(ctx, groups, client.InNamespace(c.namespace), client.MatchingLabels(nodetargets.Labels(""))); err != nil {
+		return "", fmt.Errorf("listing TargetGroups in the hub: %w", err)
+	}
+	if len(groups.Items) > 0 {
+		// An agent that serves only control plane endpoints cannot list Nodes, and has written none.
+		if err := c.tenant.List(ctx, nodes); err != nil && !apierrors.IsForbidden(err) {
+			return "", fmt.Errorf("listing Nodes: %w", err)
+		}
+	}
+	return clusterid.Resolve(uid, nodes.Items, lease, groups.Items), nil
+}
+
 // reportUnreachableAPIServer renews the Lease for an agent whose controllers have stopped, because it could
 // not keep its leadership without its API server. It does nothing unless this process was the last to renew the
 // Lease, because another replica may be working.
@@ -304,6 +363,7 @@ func (c *Registrar) reportUnreachableAPIServer(ctx context.Context) error {
 
 	content := leaseContent{
 		clusterUID:           lease.Annotations[v1alpha1.AnnotationClusterUID],
+		clusterID:            clusterid.Of(lease),
 		epoch:                leaseEpoch(lease),
 		apiServerUnreachable: true,
 	}

@@ -133,6 +133,29 @@ func TestLeaseRenewalWaitsForSlowHub(t *testing.T) {
 	}
 }
 
+func TestAgentOfDeadClusterLeavesLeaseToItsSuccessor(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for boundUID, want := range map[string]error{"dead": nil, "successor": errTenantRebound} {
+		tenant := &v1alpha1.Tenant{Name: "t", Status: v1alpha1.TenantStatus{ClusterUID: boundUID}}
+		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(
+			&corev1.Namespace{Name: metav1.NamespaceSystem, UID: "hub"},
+			encodeTenant(t, tenant, "hub"),
+		).Build()
+		l := &leaseRenewer{
+			registrar: &Registrar{tenant: fake.NewClientBuilder().WithScheme(scheme).Build(), hub: hub, namespace: "t", tenantName: "t"},
+			session:   &Session{identity: identity{clusterUID: "dead", hubUID: "hub"}},
+			log:       slog.New(slog.DiscardHandler),
+		}
+
+		if sessionErr, err := l.checkIdentity(t.Context()); err != nil || !errors.Is(sessionErr, want) {
+			t.Errorf("bound to %s: got the errors %v and %v, want %v", boundUID, sessionErr, err, want)
+		}
+	}
+}
+
 // The hub answers a read before the watch delivers the deletion, so for a moment a deletion looks like a restore.
 func TestDeletedObjectIsNotMistakenForRestore(t *testing.T) {
 	scheme, err := kubeclient.Scheme()

@@ -18,7 +18,7 @@ import (
 // setNodeHealth sets the status of the Node TargetGroup, as the manager would.
 func (w *testEnv) setNodeHealth(members, targets string) {
 	w.Helper()
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.nodeGroup()}}
 	w.must(w.hub.api.Status().Patch(w.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"status":{"targetSummary":"`+members+`","targets":`+targets+`}}`))))
 }
 
@@ -47,7 +47,7 @@ func TestUnhealthyNodesEmitOneEvent(t *testing.T) {
 	const services = 50
 	w := newTestEnv(t)
 	w.addNode("n1", "127.97.33.1")
-	w.waitForGroup("nodes-0", "n1/127.97.33.1/Serving")
+	w.waitForNodes("n1/127.97.33.1/Serving")
 	for i := range services {
 		w.create(fmt.Sprintf("web-%d", i))
 	}

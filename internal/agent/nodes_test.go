@@ -37,10 +37,11 @@ func (w *testEnv) patchNode(name, subresource, merge string) {
 	w.must(w.tenant.api.SubResource(subresource).Patch(w.Context(), n, p))
 }
 
-// waitForGroup waits until a TargetGroup has exactly the given targets, written as
-// name/address/state.
-func (w *testEnv) waitForGroup(name string, want ...string) {
+// waitForNodes waits until the TargetGroup of the cluster's Nodes has exactly the given targets,
+// written as name/address/state.
+func (w *testEnv) waitForNodes(want ...string) {
 	w.Helper()
+	name := w.nodeGroup()
 	w.eventually(fmt.Sprintf("TargetGroup %s with %q", name, want), func(ctx context.Context) error {
 		g := &v1alpha1.TargetGroup{}
 		if err := w.hub.api.Get(ctx, client.ObjectKey{Namespace: w.hubNamespace, Name: name}, g); err != nil {
@@ -53,7 +54,8 @@ func (w *testEnv) waitForGroup(name string, want ...string) {
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			return fmt.Errorf("got targets %q", got)
 		}
-		if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes || g.Spec.HealthCheck == nil || g.Spec.HealthCheck.Port != int32(w.tenant.KubeProxyPort()) {
+		isSelected := g.Labels[v1alpha1.LabelTargets] == w.clusterID.Qualify(v1alpha1.TargetsNodes)
+		if !isSelected || g.Spec.HealthCheck == nil || g.Spec.HealthCheck.Port != int32(w.tenant.KubeProxyPort()) {
 			return fmt.Errorf("labels %v, check %+v", g.Labels, g.Spec.HealthCheck)
 		}
 		return nil
@@ -62,24 +64,24 @@ func (w *testEnv) waitForGroup(name string, want ...string) {
 
 func TestNodesAreTargets(t *testing.T) {
 	w := newTestEnv(t)
-	w.waitForGroup("nodes-0") // the group exists even without Nodes
+	w.waitForNodes() // the group exists even without Nodes
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":""}}}`)
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving") // The only remaining Node stays Serving despite the autoscaler's taint.
+	w.waitForNodes("n2/10.0.0.2/Serving") // The only remaining Node stays Serving despite the autoscaler's taint.
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":null},"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n2/10.0.0.2/Serving")
 	// The agent reverts manual changes to the TargetGroup.
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.nodeGroup()}}
 	w.must(w.hub.api.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"labels":null},"spec":{"targets":[]}}`))))
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n2/10.0.0.2/Serving")
 	w.must(w.hub.api.Delete(t.Context(), g))
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n2/10.0.0.2/Serving")
 }
 
 func TestDrainFollowsTaintAndAnnotation(t *testing.T) {
@@ -87,27 +89,27 @@ func TestDrainFollowsTaintAndAnnotation(t *testing.T) {
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"1700000000"}]}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // the agent ignores an autoscaler taint that is more than an hour old
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // the agent ignores an autoscaler taint that is more than an hour old
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":null}}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", fmt.Sprintf(`{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"%d"}]}}`, time.Now().Unix()))
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // A new timestamp in the taint restarts the drain.
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // A new timestamp in the taint restarts the drain.
 }
 
 func TestNodeHeartbeatsCauseNoWrites(t *testing.T) {
 	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving")
 	count := w.countWrites()
 	for i := range 20 {
 		w.patchNode("n1", "status", fmt.Sprintf(`{"status":{"conditions":[{"type":"Ready","status":"True"},{"type":"MemoryPressure","status":"False","lastHeartbeatTime":"2026-01-01T00:00:%02dZ"}],"images":[{"names":["x:%d"]}]}}`, i, i))
 	}
 	w.addNode("n2", "10.0.0.2")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	if got := count.writes(); len(got) != 1 {
 		t.Errorf("unexpected number of writes (%d):%s", len(got), formatWrites(got))
 	}
@@ -117,16 +119,16 @@ func TestNodeMustHaveBeenReady(t *testing.T) {
 	w := newTestEnv(t)
 	const notReady = `{"status":{"conditions":[{"type":"Ready","status":"False"}]}}`
 	w.addNode("n1", "10.0.0.1")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving")
 	w.stop()
 	w.patchNode("n1", "status", notReady)
 	w.addNode("n2", "10.0.0.2")
 	w.patchNode("n2", "status", notReady)
 	w.addNode("n3", "10.0.0.3")
 	w.start()
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n3/10.0.0.3/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n3/10.0.0.3/Serving")
 	w.patchNode("n2", "status", `{"status":{"conditions":[{"type":"Ready","status":"True"}]}}`)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 }
 
 func TestNodeAddressType(t *testing.T) {
@@ -135,7 +137,7 @@ func TestNodeAddressType(t *testing.T) {
 	w.nodeAddressType = v1.NodeExternalIP
 	w.start()
 	w.addNode("n1", "10.0.0.1")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving")
 	w.patchNode("n1", "status", `{"status":{"addresses":[{"type":"InternalIP","address":"10.0.0.1"},{"type":"ExternalIP","address":"192.0.2.1"}]}}`)
-	w.waitForGroup("nodes-0", "n1/192.0.2.1/Serving")
+	w.waitForNodes("n1/192.0.2.1/Serving")
 }

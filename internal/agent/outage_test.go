@@ -84,7 +84,7 @@ func TestSyncAfterTenantOutage(t *testing.T) {
 
 func TestRestartSyncsOnlyChanges(t *testing.T) {
 	w := newTestEnv(t)
-	w.waitForGroup("nodes-0") // Its creation must not be counted below.
+	w.waitForNodes() // Its creation must not be counted below.
 	for _, name := range []string{"stays", "changes", "goes"} {
 		w.create(name)
 	}

@@ -57,7 +57,7 @@ func TestPodTargetLifecycle(t *testing.T) {
 		var got []testkit.Write
 		w.eventually(fmt.Sprint("writes to ", want), func(context.Context) error {
 			got = slices.DeleteFunc(append(got, tally.writes()...), func(x testkit.Write) bool {
-				return x.Name == "nodes-0" || x.Resource != "targetgroups" && x.Resource != "loadbalancers"
+				return x.Name == w.nodeGroup() || x.Resource != "targetgroups" && x.Resource != "loadbalancers"
 			})
 			if !slices.EqualFunc(got, want, func(x testkit.Write, resource string) bool { return x.Resource == resource }) {
 				return fmt.Errorf("got:%s", formatWrites(got))

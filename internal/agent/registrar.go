@@ -12,9 +12,11 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/credential"
 	"fairlead.dev/fairlead/internal/kube/tenantcopy"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/skew"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/util/backoff"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -124,6 +126,8 @@ func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requeste
 	s, err := c.resumeLookup(ctx, l, requestTimeout)
 	switch {
 	case ctx.Err() != nil:
+	case apierrors.IsUnauthorized(err) && !l.tenantClusterFailed:
+		c.setWaitReason(ctx, credential.Explain(err, credential.Token{}, "").Error())
 	case err != nil:
 		c.setWaitReason(ctx, fmt.Sprintf("cannot read Tenant %s or the UIDs of this cluster and the hub yet: %v", c.tenantName, err))
 	case s.boundUID == s.clusterUID:
@@ -152,7 +156,7 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 	}
 	var err error
 	if s.boundUID == "" {
-		_, err = c.renewLease(ctx, leaseContent{clusterUID: s.clusterUID}, requestTimeout)
+		err = c.announceCluster(ctx, s.clusterUID)
 	} else {
 		err = recordRejectedCluster(ctx, c.hub, c.namespace, s.clusterUID)
 	}
@@ -166,8 +170,9 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 
 // reportMismatch emits an event in the tenant cluster when the Tenant is bound to another cluster.
 func (c *Registrar) reportMismatch(ctx context.Context, s identity) {
-	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. Use a separate Tenant for this cluster. If this cluster replaces the other one, "+
-		"ask the hub administrator to run this in the hub: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.boundUID, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
+	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. "+
+		"Use a separate Tenant for this cluster. If this cluster replaces the other one, ask the hub administrator to run "+
+		"kubectl fairlead replace %[1]s", c.tenantName, s.boundUID, s.clusterUID)
 	if !c.setWaitReason(ctx, why) {
 		return
 	}
@@ -279,7 +284,12 @@ func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error
 	if err != nil {
 		return nil, err
 	}
-	b := &Session{identity: s}
+	id, err := c.resolveClusterID(ctx, s.clusterUID, l)
+	if err != nil {
+		return nil, err
+	}
+
+	b := &Session{identity: s, clusterID: id}
 	if l != nil && l.Annotations[v1alpha1.AnnotationClusterUID] == s.clusterUID {
 		b.syncedEpoch.Store(leaseEpoch(l))
 	}
@@ -290,6 +300,7 @@ func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error
 // the hub is restored from a backup, the agent must start a new Session with fresh caches.
 type Session struct {
 	identity
+	clusterID clusterid.ID
 	// syncedEpoch is the latest value of the hub's recovery counter (Tenant status.hubEpoch) for
 	// which the agent has finished syncing all its objects to the hub again.
 	syncedEpoch atomic.Int64

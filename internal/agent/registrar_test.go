@@ -55,7 +55,7 @@ func TestAgentWaitsForTenantBinding(t *testing.T) {
 	// The manager binds the Tenant to another cluster.
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = "another" })
 	w.waitForLease(v1alpha1.AgentLease, hasRejectedCluster)
-	if note := w.waitForClusterEvent(v1alpha1.ReasonClusterUIDMismatch); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
+	if note := w.waitForClusterEvent(v1alpha1.ReasonClusterUIDMismatch); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl fairlead replace") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	for _, x := range count.writes() {
@@ -80,7 +80,7 @@ func TestAgentPausesWhenTenantIsRebound(t *testing.T) {
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // Bind the Tenant to this cluster again.
 	w.waitForPublished("later")
 	w.waitForLoadBalancer("web", "has port 81", hasPort81)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving")
 	if writes := count.writes(); len(writes) == 0 {
 		t.Error("got no writes after the binding was restored")
 	}
@@ -101,7 +101,7 @@ func TestResyncAfterHubRestore(t *testing.T) {
 	w.patch("before", port81)
 	w.waitForLoadBalancer("before", "has port 81", hasPort81)
 	w.addNode("n2", "10.0.0.2")
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	lost, err := w.loadBalancer(t.Context(), "since")
 	w.must(err)
 	w.must(w.hub.Restore(t.Context(), saved, 0))
@@ -116,7 +116,7 @@ func TestResyncAfterHubRestore(t *testing.T) {
 		t.Errorf("got requested addresses %q, want %s", l.Spec.PublishedAddresses, address)
 	}
 	w.waitForLoadBalancer("before", "has port 81", hasPort81)
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.HubEpoch = 3 })
 	w.waitForLease(v1alpha1.AgentLease, func(annotations map[string]string) error {
 		if annotations[v1alpha1.AnnotationEpoch] != "3" {

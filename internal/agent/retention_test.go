@@ -105,7 +105,7 @@ func TestMissingNodesAreRetained(t *testing.T) {
 	for i := range 3 {
 		w.addNode(fmt.Sprintf("n%d", i+1), fmt.Sprintf("10.0.0.%d", i+1))
 	}
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForNodes("n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	w.stop()
 	for i := range 3 {
 		w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("n%d", i+1)}}))
@@ -113,13 +113,13 @@ func TestMissingNodesAreRetained(t *testing.T) {
 	w.start()
 	w.waitForClusterEvent(feedback.ReasonNodesMissing)
 	w.addNode("n1", "10.0.0.11") // a new Node with the same name
-	w.waitForGroup("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForNodes("n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	// If the agent sees a Node being deleted, it removes the target immediately.
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
+	w.waitForNodes("n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.nodeGroup()}}
 	w.setRetainUntil(g, time.Now())
-	w.waitForGroup("nodes-0")
+	w.waitForNodes()
 	// The agent must remove the expired retain-until annotation, so that Nodes that go missing later
 	// remain targets for the full 24 hours.
 	lasts := func(what string, least, limit time.Duration) {
@@ -140,10 +140,10 @@ func TestMissingNodesAreRetained(t *testing.T) {
 	}
 	lasts("the retention deadline to be removed", 0, 0)
 	w.addNode("n4", "10.0.0.4")
-	w.waitForGroup("nodes-0", "n4/10.0.0.4/Serving")
+	w.waitForNodes("n4/10.0.0.4/Serving")
 	w.stop()
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n4"}}))
 	w.start()
 	lasts("a 24h retention deadline", 23*time.Hour, 25*time.Hour)
-	w.waitForGroup("nodes-0", "n4/10.0.0.4/Serving")
+	w.waitForNodes("n4/10.0.0.4/Serving")
 }

@@ -26,7 +26,7 @@ func annotate(key, value string) func(*v1.Service) {
 // Publishing a Service takes at most four writes: finalizer, LoadBalancer, status and event.
 func TestServiceIsPublishedInFourWrites(t *testing.T) {
 	w := newTestEnv(t)
-	w.waitForGroup("nodes-0") // Its creation must not be counted below.
+	w.waitForNodes() // Its creation must not be counted below.
 	w.create("first")
 	w.waitForReason("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
 	count := w.countWrites()

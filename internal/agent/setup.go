@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/source/previouscluster"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/agent/traffic"
@@ -147,7 +148,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
 		HubAccess: syncer.NewHubAccess(hub.GetClient()),
 		Pods:      mgr.GetCache(),
-		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
+		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, ClusterID: b.clusterID, HubUID: b.hubUID,
 		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
 		KubeProxyPort: cmp.Or(o.KubeProxyPort, nodetargets.DefaultHealthPort),
 		Watches:       o.Watches,
@@ -261,7 +262,7 @@ func (m managerWithClient) GetClient() client.Client { return m.client }
 // newSources returns one source for each kind of object that the agent syncs. After a hub restore
 // they resync in this order: Nodes, LoadBalancers for Machines, Services, Ingresses, then Gateways.
 func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Source, error) {
-	sources := []syncer.Source{node.NewSource(env)}
+	sources := []syncer.Source{node.NewSource(env), previouscluster.NewSource(env)}
 	if o.SetupMachines != nil {
 		s, err := machine.NewSource(env, mgr, o.SetupMachines)
 		if err != nil {

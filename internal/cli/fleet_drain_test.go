@@ -229,7 +229,7 @@ func testDrainRejected(t *testing.T, s *testEnv) {
 		t.Errorf("%d\n%s", code, out)
 	}
 	for wantText, args := range map[string][]string{
-		"use fairlead drain node " + s.tenant.Nodes()[0].Name:       {"drain", "target", "nodes-0", s.tenant.Nodes()[0].Name},
+		"use fairlead drain node " + s.tenant.Nodes()[0].Name:       {"drain", "target", s.nodeGroup(t), s.tenant.Nodes()[0].Name},
 		"not found in spec.targets":                                 {"drain", "target", "databases", "db-9"},
 		"namespace " + s.tenant.Name() + " has no TargetGroup none": {"drain", "target", "none"},
 	} {

@@ -106,6 +106,14 @@ func (s *testEnv) address(t *testing.T, tenant *fleet.Tenant, name string) netip
 	return a
 }
 
+// nodeGroup returns the name of the first TargetGroup of the tenant's Nodes.
+func (s *testEnv) nodeGroup(t *testing.T) string {
+	t.Helper()
+	g, err := s.NodesGroup(t.Context(), s.tenant)
+	kubetest.Must(t, err)
+	return g.Name
+}
+
 // run runs the CLI and returns its combined output and exit code.
 func (s *testEnv) run(t *testing.T, args ...string) (string, int) {
 	t.Helper()
@@ -314,7 +322,7 @@ func testCompletion(t *testing.T, s *testEnv) {
 		address:         {"explain", "address", "--kubeconfig", s.Hub.Kubeconfig(), ""},
 		"edge-1":        {"explain", "proxy", "--kubeconfig", s.Hub.Kubeconfig(), ""},
 		"web":           {"explain", "service", "--tenant", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		"nodes-0":       {"drain", "target", "-n", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		s.nodeGroup(t):  {"drain", "target", "-n", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
 		s.tenant.Name(): {"check", "--kubeconfig", s.Hub.Kubeconfig(), "--tenant", ""},
 	} {
 		out, code := runCommand(t, exec.CommandContext(t.Context(), s.completion, args...))

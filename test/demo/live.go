@@ -204,7 +204,10 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 	}
 	targets := map[string]string{}
 	for _, g := range v.groups.Items {
-		targets[g.Namespace] = g.Status.TargetSummary
+		// After a cluster is rebuilt, the previous cluster's empty group remains for up to a minute.
+		if len(g.Spec.Targets) > 0 || targets[g.Namespace] == "" {
+			targets[g.Namespace] = g.Status.TargetSummary
+		}
 	}
 	counts := map[string][]traffic.Count{}
 	for _, c := range v.generator.Counts() {

@@ -64,7 +64,7 @@ const (
 	// to correct what the message names.
 	ReasonTunnelUnavailable = "TunnelUnavailable"
 	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a
-	// separate Tenant for that cluster.
+	// separate Tenant for that cluster, or move this one to it with fairlead replace.
 	ReasonClusterUIDMismatch = "ClusterUIDMismatch"
 	// ReasonTargetsUnhealthy: some targets fail their health check; check the targets in
 	// status.targets, or fix the health check.

@@ -1,5 +1,7 @@
 package v1alpha1
 
+import "strings"
+
 // SystemNamespace is the hub namespace that holds the Leases of proxies and managers.
 const SystemNamespace = "fairlead-system"
 
@@ -20,8 +22,9 @@ const (
 // Labels.
 const (
 	// LabelTargets identifies the targets in a TargetGroup that an agent created. The value is
-	// "nodes" for the cluster's Nodes. If a Fairlead LoadBalancer forwards to a Service's existing
-	// load balancer, the value is the name of the Fairlead LoadBalancer.
+	// "nodes.ID" for the Nodes of the cluster with that ID; see AnnotationClusterID. If a Fairlead
+	// LoadBalancer forwards to a Service's existing load balancer, the value is the name of the
+	// Fairlead LoadBalancer.
 	LabelTargets = "fairlead.dev/targets"
 	// LabelPods marks TargetGroups of Pods. Groups for the same Service and target ports have the
 	// same value.
@@ -58,8 +61,15 @@ const (
 	LabelCopiedFromUID       = "fairlead.dev/copied-from-uid"
 )
 
-// TargetsNodes is LabelTargets' value for the Nodes of a tenant cluster.
+// TargetsNodes starts LabelTargets' value for the Nodes of a tenant cluster. A dot and the cluster's ID follow,
+// unless that is empty.
 const TargetsNodes = "nodes"
+
+// NamesNodes reports whether the labels of a TargetGroup, or a selector, stand for the Nodes of a tenant cluster.
+func NamesNodes(labels map[string]string) bool {
+	kind, id, _ := strings.Cut(labels[LabelTargets], ".")
+	return kind == TargetsNodes && !strings.Contains(id, "-") // The names of LoadBalancers have a hyphen.
+}
 
 // ExternalHostSetPrefix starts LabelPods' value if the targets are the addresses of a host outside the cluster.
 const ExternalHostSetPrefix = "external"
@@ -201,6 +211,14 @@ const (
 	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
 	// operator can set it on a Tenant to override status.clusterUID.
 	AnnotationClusterUID = "fairlead.dev/cluster-uid"
+	// AnnotationClusterID is a short hash of the UID of the cluster whose agent wrote an object. If it differs from
+	// that of the Tenant's cluster, the previous cluster still serves the object.
+	AnnotationClusterID = "fairlead.dev/cluster-id"
+	// AnnotationReplacement on a Tenant holds the progress of "fairlead replace" as JSON, until "--finish" ends.
+	AnnotationReplacement = "fairlead.dev/replacement"
+	// AnnotationReplaced, if "true" on a Cluster API Cluster, makes the manager ignore its LabelJoin, because another
+	// Cluster has its Tenant now.
+	AnnotationReplaced = "fairlead.dev/replaced"
 	// AnnotationAPIServerUnreachable on an agent's Lease is "true" while the agent cannot read from the API
 	// server of its own cluster.
 	AnnotationAPIServerUnreachable = "fairlead.dev/api-server-unreachable"

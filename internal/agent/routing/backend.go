@@ -3,7 +3,6 @@ package routing
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +24,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/keymutex"
 	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // ReasonCompanionFailed: the agent cannot write the NodePort Service for a backend of an Ingress or
@@ -69,6 +69,8 @@ type Request struct {
 
 // Targets says how proxies reach a Service port.
 type Targets struct {
+	// Name stands for the Service or host in messages.
+	Name string
 	// Backend has no name. Its port is 0 if it cannot be used.
 	Backend v1alpha1.RouteBackend
 	// Companion or PodSet names the companion Service or the set of TargetGroups in use, if any.
@@ -82,6 +84,15 @@ type Targets struct {
 	Problems []diagnostic.Problem
 }
 
+// Readiness returns what syncer.Env.WhyNotServable needs to know about t.
+func (t *Targets) Readiness() syncer.Backend {
+	backend := syncer.Backend{Name: t.Name, Selector: t.Backend.Selector, Pods: t.Pods, NodePort: t.NodePort}
+	if t.Backend.NodePort && t.Backend.Port == 0 {
+		backend.Selector = nil // The companion could not be created.
+	}
+	return backend
+}
+
 func (t *Targets) problemf(reason, format string, args ...any) {
 	t.Problems = append(t.Problems, *diagnostic.Problemf(reason, format, args...))
 }
@@ -92,6 +103,7 @@ func (t *Targets) problemf(reason, format string, args ...any) {
 // changes.
 func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Targets, err error) {
 	s := request.Service
+	targets.Name = "Service " + client.ObjectKeyFromObject(s).String()
 	targets.Backend.Protocol = protocolOf(request.Port)
 	targets.Backend.SkipProbes = translate.ProbesDisabled(s)
 	if len(s.Spec.IPFamilies) > 0 {
@@ -126,7 +138,7 @@ func (r *Resolver) Resolve(ctx context.Context, request Request) (targets Target
 	}
 
 	targets.Pods = PodState(s, slices.Concat(podtargets.SelectorSlices(s, endpoints), verified.Slices))
-	targets.Backend.Selector = nodetargets.Labels()
+	targets.Backend.Selector = nodetargets.Labels(r.ClusterID)
 	targets.Backend.NodePort = true
 	// The Service's own node port would also forward to refused endpoints.
 	if request.Port.NodePort == 0 || prefersSomePods(s) || len(verified.Refused) > 0 {
@@ -252,7 +264,7 @@ func (r *Resolver) usePods(ctx context.Context, targets *Targets, request Reques
 	}
 
 	// The name includes the port, so that one Route update switches both the port and the Pods.
-	podSet := hubname.Hashed(fmt.Sprintf("%.40s-pods", s.Name), request.Origin+request.Purpose,
+	podSet := hubname.Hashed(hubname.PodSetPrefix(r.ClusterID, s.Name), request.Origin+request.Purpose,
 		s.Name, request.Port.Port, request.Port.Protocol, podPort)
 	targets.PodSet = podSet
 	targets.Backend.Port = podPort

@@ -50,7 +50,7 @@ type HostRequest struct {
 func (r *Resolver) ResolveHost(ctx context.Context, request HostRequest) (Targets, *diagnostic.Problem, error) {
 	answer := r.Lookup(ctx, request.Namespace, request.Host)
 	set := hubname.Hashed(v1alpha1.ExternalHostSetPrefix, request.Origin, request.Purpose, request.Host)
-	targets := Targets{PodSet: set, RequeueAfter: answer.RequeueAfter, Pods: syncer.PodsMissing}
+	targets := Targets{Name: "host " + request.Host, PodSet: set, RequeueAfter: answer.RequeueAfter, Pods: syncer.PodsMissing}
 	groups := podtargets.InSet(request.Groups, set)
 
 	addresses := answer.Addresses

@@ -5,6 +5,7 @@ package routing
 // 503 instead of 502. The Route itself records this state, so it survives a restart of the agent.
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -26,6 +27,17 @@ func AwaitsNodePort(route *v1alpha1.Route, port int32) bool {
 	return route != nil && slices.ContainsFunc(route.Spec.Backends, func(b v1alpha1.RouteBackend) bool {
 		return b.NodePort && b.Port == port && maps.Equal(b.Selector, routespec.NoTargets())
 	})
+}
+
+// WhyTargetsAreWithheld describes a node port whose targets route withholds, or returns "". The probe of that port may
+// have succeeded since route was built, so the port's current state does not show this.
+func WhyTargetsAreWithheld(route *v1alpha1.Route) string {
+	for _, backend := range route.Spec.Backends {
+		if AwaitsNodePort(route, backend.Port) {
+			return fmt.Sprintf("node port %d is not open yet", backend.Port)
+		}
+	}
+	return ""
 }
 
 // NodePortGate keeps the requests of one Route from node ports that are not open yet.

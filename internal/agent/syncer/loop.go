@@ -274,9 +274,13 @@ func (l *Loop[T, H]) deleteDependencies(ctx context.Context, key Key) error {
 }
 
 // collectOrphan deletes a hub object whose tenant object is gone. If the agent did not see the
-// deletion, it first waits for retention.Duration, because the object may have been lost in a restore.
+// deletion, it first waits for retention.Duration, because the object may have been lost in a restore. The
+// previous cluster's Services and Ingresses stay, because that cluster may still serve them.
 func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (time.Duration, error) {
 	if current.GetDeletionTimestamp() != nil || !l.owns(key, current) {
+		return 0, nil
+	}
+	if l.adapter.OriginKind().RequestsLoadBalancing() && l.env.FromPreviousCluster(current) {
 		return 0, nil
 	}
 	obj, err := Get[T](ctx, l.env.TenantLive, key)

@@ -24,6 +24,8 @@ type NodePort struct {
 	Pods    PodState
 	// Nodes names the Nodes that open the port. It is nil if all do.
 	Nodes sets.Set[string]
+	// MustOpen is true if the wait for the port has no timeout.
+	MustOpen bool
 }
 
 // NodePorts finds out when kube-proxy has opened node ports. It is safe for concurrent use.

@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -154,7 +155,14 @@ func (w *Writer) withoutForeignPods(
 // SelectsNodes reports whether a LoadBalancer or Route has the tenant's Nodes as targets.
 func SelectsNodes(obj client.Object) bool {
 	return slices.ContainsFunc(selectorsOf(obj), func(selector *map[string]string) bool {
-		return (*selector)[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
+		return v1alpha1.NamesNodes(*selector)
+	})
+}
+
+// Selects reports whether a LoadBalancer or Route has the targets of g.
+func Selects(obj client.Object, g *v1alpha1.TargetGroup) bool {
+	return slices.ContainsFunc(selectorsOf(obj), func(selector *map[string]string) bool {
+		return len(*selector) > 0 && labels.SelectorFromSet(*selector).Matches(labels.Set(g.Labels))
 	})
 }
 

@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/watchhealth"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -92,7 +93,9 @@ type Env struct {
 	// ClusterUID and HubUID identify the tenant cluster and the hub. HubUID is empty if the agent
 	// lacks permission to read it.
 	ClusterUID, HubUID string
-	Defaults           Defaults
+	// ClusterID marks the hub objects of this cluster, as opposed to those of a previous cluster of the Tenant.
+	ClusterID clusterid.ID
+	Defaults  Defaults
 	// Conflicts is the client behind Tenant, or nil if competing writers are not detected.
 	Conflicts *ConflictClient
 	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
@@ -105,6 +108,9 @@ type Env struct {
 	Emit    func(Event)
 	Log     *slog.Logger
 	Metrics *Metrics
+
+	// takeovers measures how long this agent has been waiting to take over objects.
+	takeovers Timers
 }
 
 // DirectProbe makes the tenant's Nodes answer the probes for direct forwarding.

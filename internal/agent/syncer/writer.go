@@ -275,6 +275,7 @@ func (w *Writer) apply(ctx context.Context, c Change, origins ...string) (wrote 
 		return false, 0, nameConflictError(id)
 	}
 	c.Desired = w.withVersionAnnotations(c)
+	w.env.markAsOwn(c.Desired)
 	switch last, wait, pending := w.written.Pending(id, c.Current); {
 	case pending && (c.Serial || Matches(last, c.Desired)):
 		return false, wait, nil

@@ -322,7 +322,7 @@ func (r *Report) checkAgents(f *Facts) {
 		case degraded != nil && degraded.Reason == watchhealth.ReasonWatchFailing:
 			c.State, c.Message = output.Warning, degraded.Reason+": "+degraded.Message
 			c.Since, c.Fix = &degraded.LastTransitionTime, output.Fix(degraded.Reason)
-		case renewal.RejectedCluster != "":
+		case x != nil && x.Reason == v1alpha1.ReasonClusterUIDMismatch && renewal.RejectedCluster != "": // The annotation stays forever.
 			c.State, c.Message = output.Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.RejectedCluster
 			c.Fix = output.Fix(v1alpha1.ReasonClusterUIDMismatch)
 		case seen:
@@ -394,8 +394,8 @@ func (r *Report) checkTenantCluster(f *Facts) {
 	case f.Tenants[i].Status.ClusterUID != x.UID:
 		r.add(Result{Area: areaTenant, Object: "Tenant " + x.Tenant, State: output.Broken,
 			Message: fmt.Sprintf("wrong cluster: the Tenant is bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
-			Fix: fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s",
-				diagnostic.Argument(x.Tenant, "TENANT"), v1alpha1.AnnotationClusterUID, diagnostic.Argument(x.UID, "UID"))})
+			Fix: fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl fairlead replace %s",
+				diagnostic.Argument(x.Tenant, "TENANT"))})
 	default:
 		r.add(Result{Area: areaTenant, Object: "Tenant " + f.Tenants[i].Name, State: output.OK, Message: "the Tenant is bound to this cluster"})
 	}

@@ -105,7 +105,7 @@ func FindTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int)
 
 // IsAgentNodeGroup reports whether an agent generates g from its cluster's Nodes.
 func IsAgentNodeGroup(g *v1alpha1.TargetGroup) bool {
-	return g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
+	return v1alpha1.NamesNodes(g.Labels)
 }
 
 // SelectingLoadBalancers returns the LoadBalancers that select g, sorted by name.

@@ -56,7 +56,7 @@ func reasonText(reason string) string {
 	case "ClassNotFound":
 		return "The class does not exist; use another class, or ask the hub administrator to create it."
 	case "ClusterUIDMismatch":
-		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
+		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster, or move this one to it with fairlead replace."
 	case "ConnectionLimitReached":
 		return "A proxy refuses new connections because the tenant is at its connection limit; close connections, or ask the hub administrator to raise the limit."
 	case "ConnectionsBlocked":
@@ -347,6 +347,8 @@ func reasonText(reason string) string {
 		return "The cluster autoscaler is about to delete the target's Node."
 	case "SecretNotAllowed":
 		return "The agent may not read the Secrets of that namespace; add it to the agent's --secret-namespaces, or use the default certificate of the class."
+	case "ServedByPreviousCluster":
+		return "This cluster has replaced another one, but cannot serve the object yet, so the other cluster still does; fix the cause in the message."
 	case "ServiceRejected":
 		return "The hub's API server rejected the Service that implements this LoadBalancer; fix the error in the message, or use another class."
 	case "ServicesMissing":

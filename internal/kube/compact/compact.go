@@ -3,25 +3,41 @@
 package compact
 
 import (
-	"maps"
 	"slices"
 	"unique"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/lru"
 )
 
-// nodeSelector is the selector of most LoadBalancers. It is never modified.
-var nodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}}
+// maxNodeSelectors is the number of clusters whose LoadBalancers share a selector at one time.
+const maxNodeSelectors = 4096
+
+// nodeSelectors holds the selector for each cluster's Nodes, which most of its LoadBalancers have. They are never
+// modified.
+var nodeSelectors = lru.New(maxNodeSelectors)
+
+// sharedSelector returns a selector that equals s, and that other LoadBalancers may have too. s may be nil.
+func sharedSelector(s *metav1.LabelSelector) *metav1.LabelSelector {
+	if s == nil || len(s.MatchExpressions) > 0 || len(s.MatchLabels) != 1 || !v1alpha1.NamesNodes(s.MatchLabels) {
+		return s
+	}
+
+	key := s.MatchLabels[v1alpha1.LabelTargets]
+	if shared, found := nodeSelectors.Get(key); found {
+		return shared.(*metav1.LabelSelector)
+	}
+	nodeSelectors.Add(key, s)
+	return s
+}
 
 // LoadBalancer reduces the memory of a cached LoadBalancer, of which a hub can have many thousands. It shares common
 // strings and the usual selector with other objects, so l must not be modified afterward.
 func LoadBalancer(l *clusterv1.LoadBalancer) {
 	intern(&l.APIVersion, &l.Kind, &l.Namespace, &l.Spec.ClassName)
-	if s := l.Spec.Selector; s != nil && len(s.MatchExpressions) == 0 && maps.Equal(s.MatchLabels, nodeSelector.MatchLabels) {
-		l.Spec.Selector = nodeSelector
-	}
+	l.Spec.Selector = sharedSelector(l.Spec.Selector)
 
 	status := &l.Status
 	intern(&status.TargetKind, &status.TargetSelector, &status.TargetSummary, &status.AnnouncedBy)

@@ -55,7 +55,7 @@ func (t *NodeTracker) ForgetTenant(tenant *v1alpha1.Tenant) {
 // ObserveGroup handles an add or update event for a TargetGroup.
 func (t *NodeTracker) ObserveGroup(g *v1alpha1.TargetGroup) {
 	isGenerated := targetstate.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
-	if !isGenerated && g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes {
+	if !isGenerated && !v1alpha1.NamesNodes(g.Labels) {
 		t.ForgetGroup(g) // It may have had the label before.
 		return
 	}

@@ -159,7 +159,7 @@ func targetSummary(req *Request) string {
 	nodes, pods := 0, 0
 	for i := range req.Groups {
 		groupLabels := req.Groups[i].Labels
-		if groupLabels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes {
+		if v1alpha1.NamesNodes(groupLabels) {
 			nodes++
 		} else if groupLabels[v1alpha1.LabelPods] != "" {
 			pods++

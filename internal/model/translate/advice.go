@@ -22,7 +22,7 @@ func targetSourceOf(l *clusterv1.LoadBalancer) targetSource {
 	if v1alpha1.OriginOf(l).Kind != v1alpha1.OriginService || l.Spec.Selector == nil {
 		return fromTargetGroups
 	}
-	if l.Spec.Selector.MatchLabels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes {
+	if v1alpha1.NamesNodes(l.Spec.Selector.MatchLabels) {
 		return fromNodes
 	}
 	return fromEndpoints

@@ -148,7 +148,7 @@ func (c *fallbackCollector) checksNodes(p *lb.Pool) bool {
 		return true
 	}
 	g := c.namespace.targetGroups[group.Targets[0].TargetGroup]
-	return g != nil && g.object.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
+	return g != nil && v1alpha1.NamesNodes(g.object.Labels)
 }
 
 // newFallback starts the evidence for inconclusive health checks of g. It lists the targets that are not draining.

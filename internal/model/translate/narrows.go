@@ -67,5 +67,12 @@ func otherRestrictions(rule v1alpha1.RouteRule) v1alpha1.RouteRule {
 	rule.GRPCWeb = false
 	rule.CORS = nil
 	rule.ClientLimits = nil
+
+	if rule.BasicAuth != nil {
+		// Passwords take effect without the Route. Equal ones have another version in another cluster.
+		auth := *rule.BasicAuth
+		auth.CredentialsVersion = ""
+		rule.BasicAuth = &auth
+	}
 	return rule
 }

@@ -102,3 +102,8 @@ func (b *Builder) syncPermissions() (all map[lb.TenantID]*lb.Permission, changed
 	clear(b.dirtyPermissions)
 	return all, changed
 }
+
+// TenantDrainTimeout is like DrainTimeout, within the limit of the Tenant.
+func TenantDrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, t *v1alpha1.Tenant) time.Duration {
+	return capDrain(DrainTimeout(l, class), maxDrainTimeout(t))
+}

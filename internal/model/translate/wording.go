@@ -103,7 +103,7 @@ const genericTarget, podTarget = "target", "Pod"
 // targetNoun returns what messages call the targets of g.
 func targetNoun(g *v1alpha1.TargetGroup) string {
 	switch {
-	case g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes:
+	case v1alpha1.NamesNodes(g.Labels):
 		return "Node"
 	case isExternalHost(g):
 		return "external host"

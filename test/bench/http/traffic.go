@@ -144,7 +144,9 @@ func (b *bench) createLoadBalancers(count int) (urls []string) {
 	class := v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: fleet.ProxyPool}, AddressPools: []string{large.Name}}
 	must(b.Hub.API.Create(b.ctx, &v1alpha1.LoadBalancerClass{ObjectMeta: large, Spec: class}))
 
-	template := servicespec.Build(&corev1.Service{Spec: corev1.ServiceSpec{
+	cluster, err := b.ClusterID(b.ctx, b.tenant)
+	must(err)
+	template := servicespec.Build(cluster, &corev1.Service{Spec: corev1.ServiceSpec{
 		Type:       corev1.ServiceTypeLoadBalancer,
 		IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
 		Ports:      []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: layer4Port, NodePort: firstNodePort}},

@@ -14,6 +14,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube/credential"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/servicespec"
 	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
@@ -70,6 +71,9 @@ type simulatedTenant struct {
 	hub         client.Client
 	created     int
 }
+
+// clusterID returns the ID of the tenant's hollowCluster, whose UID is the tenant's name.
+func (t *simulatedTenant) clusterID() clusterid.ID { return clusterid.FromUID(t.name) }
 
 func (b *bench) newSimulator(ctx context.Context) (*tenantSimulator, error) {
 	nodes, err := startNodeResponder(ctx)
@@ -297,7 +301,8 @@ func (t *simulatedTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: simulatedPort, NodePort: int32(simulatedNodePort + i)}},
 		},
 	}
-	w := servicespec.Build(s, t.class, nil)
+	w := servicespec.Build(t.clusterID(), s, t.class, nil)
+	w.Annotations[v1alpha1.AnnotationClusterID] = string(t.clusterID())
 	w.Spec.HealthCheck = t.healthCheck
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.name, Name: s.Name + "-simulation", Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}},

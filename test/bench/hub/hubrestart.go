@@ -124,7 +124,7 @@ func (h *tenantSimulator) startAPIServer(ctx context.Context) error {
 // checkTargets returns an error unless the hub has the given number of a tenant's Nodes.
 func (h *tenantSimulator) checkTargets(ctx context.Context, t *simulatedTenant, want int) error {
 	group := &v1alpha1.TargetGroup{}
-	if err := h.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.name, Name: nodetargets.GroupName(0)}, group); err != nil {
+	if err := h.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.name, Name: nodetargets.GroupName(t.clusterID(), 0)}, group); err != nil {
 		return err
 	}
 	if len(group.Spec.Targets) != want {

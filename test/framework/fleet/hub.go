@@ -12,6 +12,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/proxystate"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
+	"fairlead.dev/fairlead/internal/model/source/nodetargets"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -45,10 +48,21 @@ func (f *Fleet) checkAddress(ctx context.Context, t *Tenant, a netip.Addr, phase
 	return nil
 }
 
-// NodesGroup returns the TargetGroup that contains a tenant's nodes.
+// ClusterID returns the ID that a tenant's agent uses in the hub. It is empty for an agent from before such IDs.
+func (f *Fleet) ClusterID(ctx context.Context, t *Tenant) (clusterid.ID, error) {
+	lease := &coordinationv1.Lease{}
+	err := f.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.Name(), Name: v1alpha1.AgentLease}, lease)
+	return clusterid.Of(lease), err
+}
+
+// NodesGroup returns the TargetGroup that contains a tenant's nodes. It is empty, but not nil, after an error.
 func (f *Fleet) NodesGroup(ctx context.Context, t *Tenant) (*v1alpha1.TargetGroup, error) {
 	g := &v1alpha1.TargetGroup{}
-	return g, f.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.Name(), Name: "nodes-0"}, g)
+	cluster, err := f.ClusterID(ctx, t)
+	if err != nil {
+		return g, err
+	}
+	return g, f.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.Name(), Name: nodetargets.GroupName(cluster, 0)}, g)
 }
 
 // LoadBalancerFor returns the hub's LoadBalancer for a Service in the tenant's default namespace.

@@ -56,12 +56,22 @@ func (f *Fleet) start(c testkit.Command, host int) (*Component, error) {
 	return p, nil
 }
 
-func (f *Fleet) startManager(ctx context.Context) error {
+func (f *Fleet) startManager(ctx context.Context) error { return f.startManagerWith(ctx, nil) }
+
+// RestartManagerWith replaces the manager with one that has further flags.
+func (f *Fleet) RestartManagerWith(ctx context.Context, flags ...string) error {
+	if err := f.Manager.Stop(ctx); err != nil {
+		return err
+	}
+	return f.startManagerWith(ctx, flags)
+}
+
+func (f *Fleet) startManagerWith(ctx context.Context, further []string) error {
 	flags, err := f.publishTraffic(ctx, f.Hub, stream.Manager, managerHost)
 	if err != nil {
 		return err
 	}
-	command, err := f.ManagerCommand(ctx, nil, flags...)
+	command, err := f.ManagerCommand(ctx, nil, append(flags, further...)...)
 	if err != nil {
 		return err
 	}

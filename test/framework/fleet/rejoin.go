@@ -76,16 +76,32 @@ func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	if _, err := f.writeKubeconfig(ctx, agentAccount(t.Cluster), nil); err != nil {
 		return err
 	}
-	system := &v1.Namespace{}
-	if err := t.API.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {
-		return fmt.Errorf("reading the cluster UID of %s: %w", t.Name(), err)
-	}
-	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.Name()}}
-	bind := client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationClusterUID, system.UID))
-	if err := f.Hub.API.Patch(ctx, tenant, bind); err != nil {
-		return fmt.Errorf("binding Tenant %s to its new cluster: %w", t.Name(), err)
+	if err := f.Bind(ctx, t.Name(), t.Cluster); err != nil {
+		return err
 	}
 	return t.Agent.Start()
+}
+
+// Bind binds the named Tenant to a cluster, as an administrator does by hand.
+func (f *Fleet) Bind(ctx context.Context, tenant string, c *Cluster) error {
+	uid, err := c.UID(ctx)
+	if err != nil {
+		return err
+	}
+	bind := client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationClusterUID, uid))
+	if err := f.Hub.API.Patch(ctx, &v1alpha1.Tenant{Name: tenant}, bind); err != nil {
+		return fmt.Errorf("binding Tenant %s to cluster %s: %w", tenant, c.Name(), err)
+	}
+	return nil
+}
+
+// UID returns the UID of the cluster's kube-system namespace, which identifies it.
+func (c *Cluster) UID(ctx context.Context) (string, error) {
+	system := &v1.Namespace{}
+	if err := c.API.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {
+		return "", fmt.Errorf("reading the UID of cluster %s: %w", c.Name(), err)
+	}
+	return string(system.UID), nil
 }
 
 // backup returns a namespace's Deployments and Services as a backup tool would save them: without

@@ -95,7 +95,7 @@ func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Leas
 	h.t.Helper()
 	both := func(t *v1alpha1.Tenant) error {
 		c := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected)
-		for _, part := range []string{"cluster-a", "cluster-b", "kubectl annotate tenant " + h.name + " --overwrite fairlead.dev/cluster-uid=cluster-b"} {
+		for _, part := range []string{"cluster-a", "cluster-b", "kubectl fairlead replace " + h.name} {
 			if !strings.Contains(c.Message, part) {
 				return fmt.Errorf("no %q in %q", part, c.Message)
 			}

@@ -65,7 +65,7 @@ func testGeneratedServices(t *testing.T, h *hub) {
 	}
 	for _, c := range []struct{ ports, ranges, served int }{{1000, 2000, 1000}, {1001, 1, 1000}, {1, 2001, 0}} {
 		s := generateService(r, c.ports, c.ranges)
-		w := servicespec.Build(s, "", nil)
+		w := servicespec.Build("", s, "", nil)
 		check(s, w)
 		failed := slices.ContainsFunc(w.Problems, func(p servicespec.Problem) bool { return p.Fatal || p.Port != 0 })
 		if len(w.Spec.Ports) != c.served || failed != (c.served < c.ports) {
@@ -87,7 +87,7 @@ func testGeneratedServices(t *testing.T, h *hub) {
 			s := generateService(r, 1+r.IntN(4), r.IntN(4))
 			s.Annotations[key] = value
 			class := s.Annotations["fairlead.dev/class"]
-			check(s, oneOf(r, servicespec.Build(s, class, nil), servicespec.BuildFronting(s, class, nil), service.BuildForPods(s, class, nil, nil).Request))
+			check(s, oneOf(r, servicespec.Build("", s, class, nil), servicespec.BuildFronting(s, class, nil), service.BuildForPods("", s, class, nil, nil).Request))
 		}
 	}
 }

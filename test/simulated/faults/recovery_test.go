@@ -217,17 +217,32 @@ func tenantReplaced(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	before, err := w.LoadBalancerFor(t.Context(), tenant, "web")
 	kubetest.Must(t, err)
+	previousNodes, err := w.NodesGroup(t.Context(), tenant)
+	kubetest.Must(t, err)
+
+	// The new cluster's nodes have the same addresses, where the old node ports could lead to other Services.
+	nodesAreRemoved := func(ctx context.Context) error {
+		g := &v1alpha1.TargetGroup{}
+		err := w.Hub.API.Get(ctx, client.ObjectKeyFromObject(previousNodes), g)
+		if err == nil && len(g.Spec.Targets) > 0 {
+			return fmt.Errorf("TargetGroup %s has %d targets", g.Name, len(g.Spec.Targets))
+		}
+		return err
+	}
+	isKept := func(ctx context.Context) error {
+		l, err := w.LoadBalancerFor(ctx, tenant, "web")
+		if err == nil && (l.DeletionTimestamp != nil || l.Annotations[v1alpha1.AnnotationRetainUntil] != "") {
+			return errors.New("it is being deleted, or has a deadline")
+		}
+		return err
+	}
+
 	var from, to time.Time
 	reports := w.measure(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		from = time.Now()
 		kubetest.Must(t, w.ReplaceTenant(t.Context(), tenant, func() {
-			poll.Eventually(t, waitTimeout, "the agent to retain the LoadBalancer", func(ctx context.Context) error {
-				l, err := w.LoadBalancerFor(ctx, tenant, "web")
-				if err == nil && l.Annotations[v1alpha1.AnnotationRetainUntil] == "" {
-					return errors.New("the annotation is missing")
-				}
-				return err
-			})
+			poll.Eventually(t, waitTimeout, "the agent to remove the previous cluster's nodes", nodesAreRemoved)
+			consistently(t, time.Second, "the agent keeps the LoadBalancer", isKept)
 		}))
 		w.waitForService(t, tenant, "web")
 		poll.Every(t, pollInterval, waitTimeout, "20 consecutive responses", func(ctx context.Context) (err error) {

@@ -173,7 +173,7 @@ func loadBalancerFor(s *corev1.Service) client.Object {
 	for i := range s.Spec.Ports {
 		s.Spec.Ports[i].NodePort = int32(30000 + i)
 	}
-	desired := servicespec.Build(s, golden.Class, nil)
+	desired := servicespec.Build("", s, golden.Class, nil)
 	l := (service.Desired{Request: desired}).LoadBalancer(s.Name, nil, "")
 	skew.Declare(l, skew.OldProxy)
 	return l

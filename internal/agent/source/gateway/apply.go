@@ -12,7 +12,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
@@ -119,7 +118,7 @@ func (rec *reconciliation) dependencyChanges() (changes []syncer.Change) {
 func (rec *reconciliation) loadBalancerChanges() (changes []syncer.Change) {
 	for _, g := range rec.model.Gateways {
 		next := rec.desired.loadBalancers[g.HubID()]
-		if next == nil {
+		if next == nil || rec.desired.takeovers[next] != nil {
 			continue
 		}
 
@@ -155,6 +154,9 @@ func (rec *reconciliation) removalChanges(g *graph.Gateway) []syncer.Change {
 
 func (rec *reconciliation) routeChanges() (changes []syncer.Change) {
 	for id, next := range rec.desired.routes {
+		if rec.desired.takeovers[next] != nil {
+			continue
+		}
 		current := graph.FindOwn(rec.model.hubState.routes, id)
 		if !rec.desired.isPostponed(next) || routespec.Compare(current, &next.Spec).Tightens {
 			changes = append(changes, syncer.Change{Desired: next, Current: current})
@@ -169,7 +171,7 @@ func (rec *reconciliation) routeChanges() (changes []syncer.Change) {
 func (rec *reconciliation) obsoleteRouteChanges() (changes []syncer.Change) {
 	for ref := range rec.model.Affected {
 		for _, current := range hubObjectsOf[*v1alpha1.Route](rec.model.hubState, ref) {
-			if rec.desired.routes[graph.HubIDOf(current)] == nil {
+			if rec.desired.routes[graph.HubIDOf(current)] == nil && !rec.isOnlyInPreviousCluster(current) {
 				changes = append(changes, syncer.Change{Current: current})
 			}
 		}
@@ -184,6 +186,9 @@ func (rec *reconciliation) obsoleteLoadBalancerChanges() (changes []syncer.Chang
 	for _, current := range rec.model.hubState.LoadBalancers {
 		if rec.desired.loadBalancers[graph.HubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
+		}
+		if rec.FromPreviousCluster(current) && !rec.deleted.Has(originOf(current)) {
+			continue // That cluster may still serve it.
 		}
 		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{
 			Absent:      true,
@@ -206,10 +211,9 @@ func (rec *reconciliation) obsoleteLoadBalancerChanges() (changes []syncer.Chang
 
 // isAbandoned reports whether an obsolete LoadBalancer can be deleted without a retention period.
 func (rec *reconciliation) isAbandoned(l *clusterv1.LoadBalancer) bool {
-	key, _ := hubname.OriginKey(graph.KindGateway, l)
 	// A Gateway that still exists is terminating, or belongs to another controller now.
-	stillExists := rec.model.Configuration[graph.ObjectRef{Kind: graph.KindGateway, Key: key}] != nil
-	seenDeleted := rec.deletedGateways.Has(types.UID(l.Annotations[v1alpha1.AnnotationOriginUID]))
+	stillExists := rec.model.Configuration[originOf(l)] != nil
+	seenDeleted := rec.deleted.Has(originOf(l))
 	wasNotServed := len(l.Spec.Ports) == 0 && l.Annotations[v1alpha1.AnnotationRetainUntil] == ""
 	return stillExists || seenDeleted || wasNotServed
 }

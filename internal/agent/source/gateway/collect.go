@@ -55,7 +55,7 @@ func (s *source) listCompanions(ctx context.Context, original string) (map[synce
 // and routes no longer need. A proxy may still use them through an older Route, so it waits until they have
 // been unused for unusedPeriod, and the proxies have applied all Routes.
 func (rec *reconciliation) collect(ctx context.Context) {
-	expired := rec.trackUnused(allGateways, rec.model.unusedByGateways())
+	expired := rec.trackUnused(allGateways, rec.unusedByGateways())
 	for ref := range rec.model.Affected {
 		if ref.Kind == graph.KindService {
 			unused, err := rec.unusedByService(ctx, ref)
@@ -90,7 +90,8 @@ func (rec *reconciliation) unusedByService(ctx context.Context, ref graph.Object
 	}
 
 	for _, group := range hubObjectsOf[*v1alpha1.TargetGroup](rec.model.hubState, ref) {
-		if !podSets.Has(group.Labels[v1alpha1.LabelPods]) {
+		// Package previouscluster deletes another cluster's groups, once nothing selects them.
+		if !podSets.Has(group.Labels[v1alpha1.LabelPods]) && !rec.FromPreviousCluster(group) {
 			unused = append(unused, group)
 		}
 	}
@@ -107,11 +108,14 @@ func (rec *reconciliation) unusedByService(ctx context.Context, ref graph.Object
 // nothing needs anymore, and the TargetGroups whose origin is not a Service.
 //
 // A certificate that has only been renamed counts as used while a Route in the hub refers to its old name,
-// because Routes keep that name until the proxies have had time to load the new copy.
-func (m *model) unusedByGateways() (unused []client.Object) {
-	inRoutes := sync.OnceValue(m.hubState.certificatesInRoutes)
+// because Routes keep that name until the proxies have had time to load the new copy. So does one that a Route of the
+// previous cluster refers to.
+func (rec *reconciliation) unusedByGateways() (unused []client.Object) {
+	m := rec.model
+	inRoutes := sync.OnceValue(func() sets.Set[string] { return m.hubState.certificatesIn(func(client.Object) bool { return true }) })
+	inPreviousRoutes := sync.OnceValue(func() sets.Set[string] { return m.hubState.certificatesIn(rec.FromPreviousCluster) })
 	for name, certificate := range m.hubState.Certificates {
-		if m.CertificateUsers[name] > 0 {
+		if m.CertificateUsers[name] > 0 || inPreviousRoutes().Has(name) {
 			continue
 		}
 		if !m.isRenamed(certificate) || !inRoutes().Has(name) {
@@ -133,10 +137,13 @@ func (m *model) isRenamed(old *v1alpha1.RouteCertificate) bool {
 	})
 }
 
-func (h *hubState) certificatesInRoutes() sets.Set[string] {
+// certificatesIn returns the RouteCertificates that the matching Routes refer to.
+func (h *hubState) certificatesIn(matches func(client.Object) bool) sets.Set[string] {
 	names := sets.New[string]()
 	for _, r := range h.routes {
-		maps.Copy(names, routespec.Certificates(r))
+		if matches(r) {
+			maps.Copy(names, routespec.Certificates(r))
+		}
 	}
 	return names
 }

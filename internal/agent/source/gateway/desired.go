@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
 	graph "fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/lbclass"
@@ -29,6 +30,10 @@ type desired struct {
 	// postponed holds the objects that wait for a backend, unless they tighten access. The value is when
 	// to check again, or 0.
 	postponed map[client.Object]time.Duration
+	// bindings holds the routes whose backends each object forwards to.
+	bindings map[client.Object][]*graph.Binding
+	// takeovers holds the objects that the previous cluster keeps serving, with the cause.
+	takeovers map[client.Object]*diagnostic.Problem
 	// opening holds the Routes in which a backend lacks targets until a probe ends, and when to check again.
 	opening map[*v1alpha1.Route]time.Duration
 	// inUse caches the results of isInUse.
@@ -55,6 +60,8 @@ func (m *model) desired(ports resolvedPorts, nodePortWait func(*syncer.NodePort)
 		routes:        map[graph.HubID]*v1alpha1.Route{},
 		origins:       map[client.Object][]string{},
 		postponed:     map[client.Object]time.Duration{},
+		bindings:      map[client.Object][]*graph.Binding{},
+		takeovers:     map[client.Object]*diagnostic.Problem{},
 		opening:       map[*v1alpha1.Route]time.Duration{},
 		inUse:         map[*resolvedPort]bool{},
 	}
@@ -137,6 +144,7 @@ func (d *desired) portBackends(next *clusterv1.LoadBalancer, l *graph.Listener) 
 	}
 	g := l.Parent.Gateway
 	b := l.Routes[0].BindingTo(g)
+	d.bindings[next] = append(d.bindings[next], b)
 	for _, share := range b.Shares {
 		out := clusterv1.PortBackend{Weight: share.Weight}
 		if used, valid := b.Backends[share.Backend]; valid {
@@ -176,6 +184,7 @@ func (d *desired) addListenerRoutes(g *graph.Gateway) {
 func (d *desired) addBindingRoute(b *graph.Binding, current *v1alpha1.Route) {
 	next := d.addRoute(b.HubName(), b.Route.Kind, b.Route, b.Gateway)
 	next.Spec.VirtualHosts = b.Hosts
+	d.bindings[next] = []*graph.Binding{b}
 	d.addOverflowRoutes(b, next)
 	// An empty value withdraws the consent.
 	next.Annotations[v1alpha1.AnnotationMultiCluster] = b.Route.GetAnnotations()[v1alpha1.AnnotationMultiCluster]

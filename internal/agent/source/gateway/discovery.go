@@ -230,13 +230,16 @@ func (s *source) watchKind(ctx context.Context, c cache.Cache, kind graph.Kind) 
 	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)
 	defer cancel()
 	return watch(ctx, c, kind.Object, func(o client.Object, event syncer.EventType) {
-		if event == syncer.Deleted && kind.Name == graph.KindGateway {
-			s.deletedGateways.Add(o.GetUID())
+		ref := graph.ObjectRef{Kind: kind.Name, Key: keyOf(o)}
+		if event == syncer.Deleted {
+			s.deleted.Add(ref)
+		} else {
+			s.deleted.Forget(ref)
 		}
 		if event != syncer.Updated {
 			s.statusWrites.Forget(o.GetUID())
 		}
-		s.enqueueObject(graph.ObjectRef{Kind: kind.Name, Key: keyOf(o)})
+		s.enqueueObject(ref)
 	})
 }
 

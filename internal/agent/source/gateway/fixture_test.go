@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
@@ -69,8 +70,9 @@ var newScheme = sync.OnceValues(func() (*runtime.Scheme, error) {
 // delays start a pass, as in the agent.
 type fixture struct {
 	*testing.T
-	// secretNamespaces takes effect when the source starts.
+	// secretNamespaces and clusterID take effect when the source starts.
 	secretNamespaces secretcopy.Namespaces
+	clusterID        clusterid.ID
 
 	scheme      *runtime.Scheme
 	tenant, hub *fakeCluster
@@ -94,16 +96,21 @@ func run(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, scheme: scheme, tenant: newFakeCluster(scheme), hub: newFakeCluster(scheme), stop: func() {}}
 		f.settings = &fakeSettings{defaultClass: golden.Class}
-		f.must(fake.AddIndex(f.tenant.store, &discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(o client.Object) []string {
-			return []string{o.GetNamespace() + "/" + o.GetLabels()[discoveryv1.LabelServiceName]}
-		}))
-		f.must(f.tenant.Create(t.Context(), &gwv1.GatewayClass{
-			ObjectMeta: metav1.ObjectMeta{Name: "fairlead"},
-			Spec:       gwv1.GatewayClassSpec{ControllerName: v1alpha1.GatewayController},
-		}))
+		f.prepareTenant()
 		defer func() { f.stop() }()
 		test(f)
 	})
+}
+
+// prepareTenant adds the index and the GatewayClass that an empty tenant cluster needs.
+func (f *fixture) prepareTenant() {
+	f.must(fake.AddIndex(f.tenant.store, &discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(o client.Object) []string {
+		return []string{o.GetNamespace() + "/" + o.GetLabels()[discoveryv1.LabelServiceName]}
+	}))
+	f.must(f.tenant.Create(f.Context(), &gwv1.GatewayClass{
+		ObjectMeta: metav1.ObjectMeta{Name: "fairlead"},
+		Spec:       gwv1.GatewayClassSpec{ControllerName: v1alpha1.GatewayController},
+	}))
 }
 
 func (f *fixture) must(err error) {
@@ -136,6 +143,7 @@ func (f *fixture) start() {
 		Metrics:    syncer.NewMetrics(golden.Tenant),
 
 		SecretNamespaces: f.secretNamespaces,
+		ClusterID:        f.clusterID,
 	})
 	controller := f.source.Controllers()[0]
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())

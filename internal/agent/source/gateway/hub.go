@@ -56,6 +56,12 @@ func ownerOf(o client.Object) graph.ObjectRef {
 	return allGateways
 }
 
+// originOf returns the tenant object for which a LoadBalancer or Route was written.
+func originOf(o client.Object) graph.ObjectRef {
+	origin := v1alpha1.OriginOf(o)
+	return graph.ObjectRef{Kind: string(origin.Kind), Key: origin.Key()}
+}
+
 func originAnnotations(kind string, o client.Object) map[string]string {
 	return map[string]string{
 		v1alpha1.AnnotationOrigin:    hubname.OriginFor(kind, keyOf(o)),

@@ -64,6 +64,7 @@ func (s *source) newReconciliation(ctx context.Context, hubReader client.Reader)
 	rec.resolvePorts(ctx)
 	rec.desired = s.model.desired(s.ports, s.KubeProxyWait, s.postponements)
 	rec.keepLoadedCopies(ctx)
+	rec.delayTakeovers(ctx)
 	s.postponements.update(rec.desired)
 	for o, wait := range rec.desired.postponed {
 		rec.completeLater(ownerOf(o), wait)

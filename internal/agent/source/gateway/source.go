@@ -36,9 +36,9 @@ type source struct {
 	hasGateways     atomic.Bool
 	// references maps each reference that a model has read to the number of the last such model.
 	references sync.Map
-	// deletedGateways holds the Gateways whose deletion the agent has seen.
-	deletedGateways syncer.Deletions[types.UID]
-	statusWrites    syncer.Expectations[types.UID, struct{}]
+	// deleted holds the objects whose deletion the agent has seen.
+	deleted      syncer.Deletions[graph.ObjectRef]
+	statusWrites syncer.Expectations[types.UID, struct{}]
 
 	// reconcileMu allows one reconcile at a time, and protects the remaining fields.
 	reconcileMu sync.Mutex

@@ -68,7 +68,7 @@ func (rec *reconciliation) writeProblem(desired, current client.Object) *diagnos
 		return nil
 	}
 	id := idOf(desired)
-	return diagnostic.First(rec.retries.Problem(id), rec.waitingProblem(id), waitingForHub())
+	return diagnostic.First(rec.desired.takeovers[desired], rec.retries.Problem(id), rec.waitingProblem(id), waitingForHub())
 }
 
 // conditionProblem converts a condition of a hub object to a problem for the status of a Gateway or route, or

@@ -126,6 +126,7 @@ func showsOtherAddresses(ing *networkingv1.Ingress, route *v1alpha1.Route) bool 
 // Decide tells the sync loop what to do with ing:
 //   - Skip if the IngressClasses cannot be read.
 //   - Sync if it has one of the agent's classes. For classes.of, an Ingress being deleted has none.
+//   - Skip if only the previous cluster's agent has served an Ingress of this name.
 //   - Release if the agent served it before. The loop deletes its Route and removes the finalizer.
 //   - Prune otherwise. The loop leaves ing alone, and deletes only the TargetGroups that an
 //     interrupted sync may have left in the hub.
@@ -137,6 +138,8 @@ func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) synce
 		return syncer.Skip
 	case classes.of(ing) != nil:
 		return syncer.Sync
+	case r.FromPreviousCluster(route) && !ingresspatch.HasFinalizer(ing):
+		return syncer.Skip
 	case ingresspatch.HasFinalizer(ing) || r.owns(ing, route):
 		return syncer.Release
 	default:

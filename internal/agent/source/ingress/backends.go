@@ -186,6 +186,7 @@ func (b *builder) useTargets(targets routing.Targets) {
 		b.problems.Add(p.Reason, "%s", p.Message)
 	}
 
+	b.backends = append(b.backends, targets.Readiness())
 	b.companions.Insert(targets.Companion)
 	b.podSets.Insert(targets.PodSet)
 	b.set.Dependencies = append(b.set.Dependencies, targets.Changes...)

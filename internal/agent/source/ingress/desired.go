@@ -64,6 +64,8 @@ type builder struct {
 	podless []string
 	// lacksPods is true if that applies to all backends.
 	lacksPods bool
+	// backends holds the resolved backends.
+	backends []syncer.Backend
 	// nodePorts holds the node ports of the backends by number.
 	nodePorts map[int32]*syncer.NodePort
 	// opensNodePort is true if a backend lacks targets, in route or in the desired Route, only because of a probe.
@@ -108,7 +110,7 @@ func (r *adapter) Desired(
 	case delayed:
 		// Only the dependencies are written. useTargets has scheduled the next reconcile.
 	default:
-		b.writeRoute(desired, current)
+		b.writeOrDelayTakeover(ctx, desired, current)
 	}
 	if b.settled {
 		b.deleteUnusedGroups()

@@ -23,6 +23,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/test/golden"
 	v1 "k8s.io/api/core/v1"
@@ -55,6 +56,7 @@ type fixture struct {
 	tenant, hub *syncertest.Cluster
 	settings    *hubSettings
 	nodePorts   syncertest.NodePorts
+	clusterID   clusterid.ID
 	// pods is syncer.Env.Pods. If it is nil, the source does not check addresses.
 	pods client.Reader
 	// dns holds the known hosts. If it is nil, the DNS server is unreachable.
@@ -89,12 +91,16 @@ func run(t *testing.T, test func(*fixture)) {
 		defer func() { f.stop() }()
 
 		f.hub.SetAdmission(program)
-		f.must(f.tenant.AddIndex(&discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(slice client.Object) []string {
-			return []string{slice.GetNamespace() + "/" + slice.GetLabels()[discoveryv1.LabelServiceName]}
-		}))
+		f.indexEndpointSlices()
 		f.create(newIngressClass())
 		test(f)
 	})
+}
+
+func (f *fixture) indexEndpointSlices() {
+	f.must(f.tenant.AddIndex(&discoveryv1.EndpointSlice{}, podtargets.OwnerIndex, func(slice client.Object) []string {
+		return []string{slice.GetNamespace() + "/" + slice.GetLabels()[discoveryv1.LabelServiceName]}
+	}))
 }
 
 func (f *fixture) must(err error) {
@@ -114,6 +120,7 @@ func (f *fixture) newSource() syncer.Source {
 		HubAccess:  syncer.NewHubAccess(f.hub),
 		LookupIP:   f.lookupIP,
 		Namespace:  golden.Tenant,
+		ClusterID:  f.clusterID,
 		Defaults:   f.settings,
 		NodePorts:  &f.nodePorts,
 		Emit:       f.emit,

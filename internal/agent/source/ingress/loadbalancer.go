@@ -38,7 +38,11 @@ func (b *builder) addLoadBalancer(ctx context.Context, class string, tenant *v1a
 		}
 	}
 
-	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: b.class.loadBalancerFor(class, published), Current: current})
+	desired := b.class.loadBalancerFor(class, published)
+	if err := b.keepRangesForPreviousCluster(ctx, current, desired); err != nil {
+		return err
+	}
+	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
 	return nil
 }
 

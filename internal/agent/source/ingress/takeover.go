@@ -4,14 +4,22 @@ package ingress
 // open, so the agent delays the creation of its Route. syncer.NodePorts limits the delay.
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/routing"
 	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/ingresspatch"
+	"fairlead.dev/fairlead/internal/model/diagnostic"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
+	"fairlead.dev/fairlead/internal/model/tenancy"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -130,4 +138,63 @@ func (r *adapter) affectedByAuthURL(ctx context.Context, e syncer.WatchEvent[*ne
 		}
 	}
 	return keys
+}
+
+// writeOrDelayTakeover writes the Route, unless the previous cluster's must stay as it is, because this cluster
+// cannot serve the Ingress yet. It then schedules the next check, and warns once the wait is long.
+func (b *builder) writeOrDelayTakeover(ctx context.Context, desired, current *v1alpha1.Route) {
+	var cause string
+	if b.FromPreviousCluster(b.route) && !b.edit.Tightens {
+		cause = cmp.Or(b.whyNotServable(ctx), routing.WhyTargetsAreWithheld(desired))
+	}
+	if cause == "" {
+		b.writeRoute(desired, current)
+		return
+	}
+
+	b.served = true
+	wait := b.DelayTakeover(cause)
+	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, wait.RequeueAfter)
+	if !wait.Routine {
+		b.problems = append(b.problems, wait.Problem)
+	}
+}
+
+// whyNotServable returns why a backend of the Ingress cannot get requests in this cluster, or "".
+func (b *builder) whyNotServable(ctx context.Context) string {
+	if slices.ContainsFunc(b.problems, func(p diagnostic.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }) {
+		return "a backend cannot be used; see the other warnings of the Ingress"
+	}
+
+	// All backends are checked, so that their node ports are probed at the same time.
+	var first string
+	for _, backend := range b.backends {
+		first = cmp.Or(first, b.WhyNotServable(ctx, backend))
+	}
+	return first
+}
+
+// keepRangesForPreviousCluster keeps the shared LoadBalancer current, which may be nil, from admitting more clients
+// while it leads to Ingresses of the previous cluster. Ranges that also exclude a client apply at once.
+func (b *builder) keepRangesForPreviousCluster(ctx context.Context, current, desired *clusterv1.LoadBalancer) error {
+	if current == nil {
+		return nil
+	}
+	old, next := current.Spec.SourceRanges, desired.Spec.SourceRanges
+	if !tenancy.NarrowsSources(next, old) || tenancy.NarrowsSources(old, next) {
+		return nil
+	}
+
+	routes := &v1alpha1.RouteList{}
+	if err := b.hub.List(ctx, routes, client.InNamespace(current.Namespace)); err != nil {
+		return fmt.Errorf("listing Routes: %w", err)
+	}
+	for i := range routes.Items {
+		if route := &routes.Items[i]; route.Spec.LoadBalancer == current.Name && b.FromPreviousCluster(route) {
+			desired.Spec.SourceRanges = old
+			b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, time.Minute) // Deleting that Route wakes no other Ingress.
+			return nil
+		}
+	}
+	return nil
 }

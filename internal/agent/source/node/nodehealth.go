@@ -29,7 +29,7 @@ func (r *healthReporter) Reconcile(ctx context.Context, _ reconcile.Request) (re
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
 		return reconcile.Result{}, fmt.Errorf("listing TargetGroups: %w", err)
 	}
-	why, since := AllUnhealthy(groupsOf(list))
+	why, since := AllUnhealthy(groupsOf(r.ClusterID, list))
 	if why == "" {
 		r.resolve()
 		return reconcile.Result{}, nil
@@ -60,13 +60,13 @@ func (r *healthReporter) resolve() {
 	r.failingSince, r.eventName = time.Time{}, ""
 }
 
-// healthChanged reports whether a TargetGroup event can start or end the warning that all Nodes are
-// unhealthy.
+// healthChanged reports whether an event for a TargetGroup of Nodes can start or end the warning that
+// all Nodes are unhealthy.
 func healthChanged(e groupEvent) bool {
 	failing := func(g *v1alpha1.TargetGroup) bool {
 		why, _ := AllUnhealthy([]*v1alpha1.TargetGroup{g})
 		return why != ""
 	}
 	old, g := e.Old, e.Object
-	return isGroup(g) && (old == nil || failing(old) != failing(g) || len(old.Spec.Targets) != len(g.Spec.Targets))
+	return old == nil || failing(old) != failing(g) || len(old.Spec.Targets) != len(g.Spec.Targets)
 }

@@ -23,7 +23,7 @@ func TestHealthEventNameSurvivesRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		since := metav1.NewTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName(0)},
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: nodetargets.GroupName("", 0)},
 			Spec:   v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1"}}},
 			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy", Since: &since}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()

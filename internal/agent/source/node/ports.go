@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -66,6 +67,17 @@ type portWait struct {
 	// done is closed when the wait is over. stop ends it early.
 	done <-chan struct{}
 	stop context.CancelFunc
+	// opened is true if the wait ended because the port is open, rather than by a timeout.
+	opened atomic.Bool
+}
+
+func (w *portWait) isDone() bool {
+	select {
+	case <-w.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // NewPortProber returns a syncer.NodePorts that probes the Nodes in the hub's TargetGroups.
@@ -91,6 +103,9 @@ func (p *portProber) Wait(port syncer.NodePort) time.Duration {
 		w.stop()
 		w = nil
 	}
+	if w != nil && port.MustOpen && w.isDone() && !w.opened.Load() {
+		w = nil
+	}
 	if w == nil {
 		w = p.start(port)
 		p.waits[id] = w
@@ -102,12 +117,10 @@ func (p *portProber) Wait(port syncer.NodePort) time.Duration {
 		maps.DeleteFunc(p.waits, func(_ portID, w *portWait) bool { return time.Since(w.used) > portRetention })
 	}
 
-	select {
-	case <-w.done:
+	if w.isDone() && (w.opened.Load() || !port.MustOpen) {
 		return 0
-	default:
-		return min(time.Since(w.started)/4+50*time.Millisecond, time.Second)
 	}
+	return min(time.Since(w.started)/4+50*time.Millisecond, time.Second)
 }
 
 // start begins the wait for a node port. With ready Pods, it probes the port in the background, unless the Service
@@ -118,36 +131,39 @@ func (p *portProber) start(port syncer.NodePort) *portWait {
 		timeout = silenceTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	w := &portWait{pods: port.Pods, started: time.Now(), done: ctx.Done(), stop: cancel}
 
 	switch {
 	case port.Pods != syncer.PodsReady:
 	case translate.ProbesDisabled(port.Service):
+		w.opened.Store(true)
 		cancel()
 	default:
 		port.Service = port.Service.DeepCopy() // The probe outlives the reconcile.
 		go func() {
 			defer cancel()
-			p.probe(ctx, port)
+			w.opened.Store(p.probe(ctx, port))
 		}()
 	}
-	return &portWait{pods: port.Pods, started: time.Now(), done: ctx.Done(), stop: cancel}
+	return w
 }
 
 // probe connects to a node port on a sample of the Nodes until kube-proxy has opened it on all of them, or ctx is
 // done. It keeps trying a Node that refuses the connection, but gives up on one that has not answered within
-// silenceTimeout.
-func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
+// silenceTimeout. It reports whether there are Nodes to probe, and none refuses.
+func (p *portProber) probe(ctx context.Context, port syncer.NodePort) bool {
 	started := time.Now()
 	settled := sets.New[netip.AddrPort]()
 
 	// The delays stay within Linux's rate limit for ICMP errors: six at once, then one per second.
 	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
 		groups := &v1alpha1.TargetGroupList{}
-		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), client.MatchingLabels(nodetargets.Labels())); err != nil {
+		ownNodes := client.MatchingLabels(nodetargets.Labels(p.env.ClusterID))
+		if err := p.env.Hub.List(ctx, groups, client.InNamespace(p.env.Namespace), ownNodes); err != nil {
 			p.env.Log.Debug("failed to list the Nodes for a node port probe", "err", err)
 		}
 
-		pending := slices.DeleteFunc(portAddresses(groupsOf(groups), port), settled.Has)
+		pending := slices.DeleteFunc(portAddresses(groupsOf(p.env.ClusterID, groups), port), settled.Has)
 		for i, err := range p.connectToAll(ctx, port.Port.Protocol, pending) {
 			unreachable := !errors.Is(err, syscall.ECONNREFUSED) && time.Since(started) >= silenceTimeout
 			if err == nil || unreachable {
@@ -157,13 +173,13 @@ func (p *portProber) probe(ctx context.Context, port syncer.NodePort) {
 		// A new agent may not have published the Nodes yet.
 		awaitsNodes := len(groups.Items) == 0 && time.Since(started) < silenceTimeout
 		if settled.HasAll(pending...) && !awaitsNodes {
-			return
+			return settled.Len() > 0
 		}
 
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
 }

@@ -42,10 +42,12 @@ func TestPortProberWaitsUntilPortIsOpen(t *testing.T) {
 		node          byte
 		err           error
 		failFor, want time.Duration
+		mustOpen      bool
 	}{
 		"open":                    {pods: ready},
 		"slow kube-proxy":         {pods: ready, node: 3, err: refused, failFor: 7 * time.Second, want: 7 * time.Second},
 		"always refused":          {pods: ready, err: refused, failFor: time.Hour, want: portTimeout},
+		"no timeout":              {pods: ready, err: refused, failFor: time.Minute, want: time.Minute, mustOpen: true},
 		"unreachable":             {pods: ready, err: syscall.EHOSTUNREACH, failFor: time.Hour, want: silenceTimeout},
 		"unhealthy Node":          {pods: ready, node: 2, err: refused, failFor: time.Hour},
 		"Node outside the sample": {pods: ready, node: 50, err: refused, failFor: time.Hour},
@@ -64,7 +66,7 @@ func TestPortProberWaitsUntilPortIsOpen(t *testing.T) {
 					return nil
 				}
 				s := &v1.Service{Spec: v1.ServiceSpec{IPFamilies: []v1.IPFamily{v1.IPv4Protocol}}}
-				port := syncer.NodePort{Service: s, Nodes: c.nodes}
+				port := syncer.NodePort{Service: s, Nodes: c.nodes, MustOpen: c.mustOpen}
 				p.Wait(port) // The Pods are unknown at first.
 
 				port.Pods = c.pods

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
@@ -56,7 +57,9 @@ func (r *nodes) Controllers() []syncer.Controller {
 		}
 		return nil
 	}
-	health := []syncer.Watch{syncer.WatchKind(syncer.Hub, func(_ context.Context, e groupEvent) []syncer.Key { return enqueueIf(healthChanged(e)) })}
+	health := []syncer.Watch{syncer.WatchKind(syncer.Hub, func(_ context.Context, e groupEvent) []syncer.Key {
+		return enqueueIf(isGroup(r.ClusterID, e.Object) && healthChanged(e))
+	})}
 	return []syncer.Controller{
 		{Name: "nodes", Reconciler: r, Workers: 1, Watches: []syncer.Watch{
 			// Reconcile once at startup, so that even a cluster without Nodes gets a TargetGroup for its
@@ -70,7 +73,7 @@ func (r *nodes) Controllers() []syncer.Controller {
 					!sameTarget(nodetargets.IncludeControlPlane(e.Old), nodetargets.IncludeControlPlane(e.Object)))
 			}),
 			syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(allNodes))),
-			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
+			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(r.ClusterID, e.Object)) }),
 		}},
 		{Name: "node-health", Reconciler: &healthReporter{Env: r.Env}, Workers: 1, Watches: health},
 	}
@@ -111,7 +114,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	have := map[int][]v1alpha1.Target{}
 	for i := range list.Items {
 		g := &list.Items[i]
-		if index, ok := nodetargets.Index(g.Name); ok && hubname.OriginOf(g) == "" {
+		if index, ok := nodetargets.Index(r.ClusterID, g.Name); ok && hubname.OriginOf(g) == "" {
 			groups[index] = g
 			have[index] = g.Spec.Targets
 		}
@@ -119,11 +122,11 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	// Include writes that have not reached the cache yet.
 	var requeueAfter time.Duration
 	for index := range indices(have, len(all.Items)) {
-		if last, wait := syncer.Pending(r.writer, nodetargets.GroupName(index), groups[index]); last != nil {
+		if last, wait := syncer.Pending(r.writer, nodetargets.GroupName(r.ClusterID, index), groups[index]); last != nil {
 			have[index], requeueAfter = last.Spec.Targets, wait
 		}
 	}
-	hidden, recheck, err := r.hiddenByTunnel(ctx, groupsOf(list))
+	hidden, recheck, err := r.hiddenByTunnel(ctx, groupsOf(r.ClusterID, list))
 	if err != nil {
 		return syncer.Result{}, err
 	}
@@ -145,7 +148,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		if index == 0 {
 			maps.Copy(groupAnnotations, annotations)
 		}
-		desired := syncer.TargetGroup(nodetargets.GroupName(index), nodetargets.Labels(), groupAnnotations, spec)
+		desired := syncer.TargetGroup(nodetargets.GroupName(r.ClusterID, index), nodetargets.Labels(r.ClusterID), groupAnnotations, spec)
 		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: desired, Current: groups[index]})
 	}
 	for index, g := range groups {
@@ -156,7 +159,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	return r.writer.Apply(ctx, set)
 }
 
-// indices returns the numeric suffixes of all TargetGroups (nodes-0, nodes-1, ...) that may exist
+// indices returns the numeric suffixes of the cluster's TargetGroups that may exist
 // in the hub, including new ones that are not in the cache yet.
 func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	out := map[int]struct{}{}
@@ -236,7 +239,7 @@ func (r *nodes) retainTargets(
 				"the cluster may have been restored from a backup. They remain load balancer targets until %s. "+
 				"To remove them sooner, ask the hub administrator to set an earlier time "+
 				"in annotation %s of TargetGroup %s in the hub",
-				len(retained), text, v1alpha1.AnnotationRetainUntil, nodetargets.GroupName(0))})
+				len(retained), text, v1alpha1.AnnotationRetainUntil, nodetargets.GroupName(r.ClusterID, 0))})
 	}
 	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
 }
@@ -249,14 +252,15 @@ func sameTarget(a, b *v1.Node) bool {
 	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameScaleDownTaint(a, b) && slices.Equal(a.Status.Addresses, b.Status.Addresses)
 }
 
-func isGroup(g *v1alpha1.TargetGroup) bool {
-	_, ok := nodetargets.Index(g.Name)
+// isGroup reports whether g holds Nodes of the cluster.
+func isGroup(cluster clusterid.ID, g *v1alpha1.TargetGroup) bool {
+	_, ok := nodetargets.Index(cluster, g.Name)
 	return ok
 }
 
-func groupsOf(list *v1alpha1.TargetGroupList) (groups []*v1alpha1.TargetGroup) {
+func groupsOf(cluster clusterid.ID, list *v1alpha1.TargetGroupList) (groups []*v1alpha1.TargetGroup) {
 	for i := range list.Items {
-		if isGroup(&list.Items[i]) {
+		if isGroup(cluster, &list.Items[i]) {
 			groups = append(groups, &list.Items[i])
 		}
 	}

@@ -169,6 +169,9 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 	case serviceclaim.Ignore:
 		return syncer.Prune
 	case serviceclaim.Release:
+		if r.FromPreviousCluster(l) && serviceclaim.Decide(r.filter, s, nil) == serviceclaim.Ignore {
+			return syncer.Skip // Only the previous cluster's Service of this name has asked for a load balancer.
+		}
 		return syncer.Release
 	}
 	if r.selectClass(s, l).replace && serviceclaim.CreatedFrom(l, s) {
@@ -204,6 +207,9 @@ func (r *adapter) Desired(
 	if l == nil && lacksInternalClass(want.Problems) {
 		// The Service must be internal, and another class could give it a public address.
 		set = syncer.Objects{}
+	}
+	if err == nil && r.FromPreviousCluster(l) {
+		err = r.delayTakeover(ctx, s, l, &want, &set)
 	}
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		p, state := res.Problem, want.forwarding.state
@@ -362,7 +368,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		if err != nil {
 			return want, err
 		}
-		want = BuildForPods(s, asked, l, verified.Slices)
+		want = BuildForPods(r.ClusterID, s, asked, l, verified.Slices)
 		want.reportRefused(s, verified)
 		want.setTunneledPorts(s, verified.Slices, r.Tunneled())
 	default:
@@ -371,9 +377,9 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 			return want, err
 		}
 		if targettype.LacksNodePorts(s) {
-			want = Desired{Request: servicespec.Build(withDiscardPorts(s), asked, l)}
+			want = Desired{Request: servicespec.Build(r.ClusterID, withDiscardPorts(s), asked, l)}
 		} else {
-			want = Desired{Request: servicespec.Build(s, asked, l)}
+			want = Desired{Request: servicespec.Build(r.ClusterID, s, asked, l)}
 		}
 		want.closeIfRefused(s, verified)
 		if podtargets.IsLocal(s) {

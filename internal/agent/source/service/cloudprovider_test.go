@@ -121,9 +121,9 @@ func agentResult(s *v1.Service, withCloud bool) controllerResult {
 	if d.action != serviceclaim.Serve {
 		return d
 	}
-	w := servicespec.Build(s, "", nil)
+	w := servicespec.Build("", s, "", nil)
 	if chosen, _ := targettype.Of(s, "", nil); chosen == "Pod" {
-		w = service.BuildForPods(s, "", nil, nil).Request
+		w = service.BuildForPods("", s, "", nil, nil).Request
 	}
 	if filter.Fronts(s) {
 		w = servicespec.BuildFronting(s, "", nil)

@@ -112,7 +112,7 @@ func TestBuild(t *testing.T) {
 			[]string{"Invalid metadata.annotations[fairlead.dev/drain-timeout]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := servicespec.Build(c.s, c.class, nil)
+			got := servicespec.Build("", c.s, c.class, nil)
 			if !equality.Semantic.DeepEqual(got.Spec, c.want) {
 				t.Errorf("spec %+v\nwant %+v", got.Spec, c.want)
 			}
@@ -127,7 +127,7 @@ func TestBuild(t *testing.T) {
 				t.Errorf("problems %q, want %q", problems, c.problems)
 			}
 			existing := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
-			if next := servicespec.Build(c.s, c.class, existing); !syncer.Matches(existing, (service.Desired{Request: next}).LoadBalancer("", existing, "")) {
+			if next := servicespec.Build("", c.s, c.class, existing); !syncer.Matches(existing, (service.Desired{Request: next}).LoadBalancer("", existing, "")) {
 				t.Errorf("second Build differs from the first: %+v", next)
 			}
 		})
@@ -136,7 +136,9 @@ func TestBuild(t *testing.T) {
 
 func TestBuildRequestsPublishedAddress(t *testing.T) {
 	s := web(func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}} })
-	wants := func(l *clusterv1.LoadBalancer) []string { return servicespec.Build(s, "", l).Spec.PublishedAddresses }
+	wants := func(l *clusterv1.LoadBalancer) []string {
+		return servicespec.Build("", s, "", l).Spec.PublishedAddresses
+	}
 	requesting := func(l *clusterv1.LoadBalancer) { l.Spec.PublishedAddresses = []string{"192.0.2.7"} }
 	if got := wants(nil); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("LoadBalancer missing: got %q, want the published address", got)
@@ -177,7 +179,7 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 		{"loadBalancerIP changes the address", web(metallb, shows, finalizer, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
 		{"Fairlead annotation changes the address", web(metallb, shows, finalizer, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
 	} {
-		if got := servicespec.Build(c.s, "", c.l).Spec.Addresses; !slices.Equal(got, c.want) {
+		if got := servicespec.Build("", c.s, "", c.l).Spec.Addresses; !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -185,7 +187,7 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 
 func TestDefaultedClassIsKept(t *testing.T) {
 	defaulted := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
-	w := servicespec.Build(web(), "", defaulted)
+	w := servicespec.Build("", web(), "", defaulted)
 	if !syncer.Matches(defaulted, (service.Desired{Request: w}).LoadBalancer("", defaulted, "other")) {
 		t.Error("the class set by the manager was not preserved")
 	}
@@ -216,7 +218,7 @@ func TestBuildForNodePortService(t *testing.T) {
 		{"invalid annotation", web(exposed("yes")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-nodeport]"}},
 		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.PublishedAddresses = []string{"192.0.2.7"} }), nil},
 	} {
-		w := servicespec.Build(c.s, "", nil)
+		w := servicespec.Build("", c.s, "", nil)
 		var problems []string
 		for _, p := range w.Problems {
 			problems = append(problems, p.Field)

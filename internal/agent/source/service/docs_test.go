@@ -52,7 +52,7 @@ func TestBuildIgnoresUnrelatedFields(t *testing.T) {
 		"publishNotReadyAddresses": func(s *v1.Service) { s.Spec.PublishNotReadyAddresses = true },
 		"internalTrafficPolicy":    func(s *v1.Service) { s.Spec.InternalTrafficPolicy = ptr.To(v1.ServiceInternalTrafficPolicyLocal) },
 	} {
-		if got := servicespec.Build(web(change), "", nil); !equality.Semantic.DeepEqual(got.Spec, plain()) || len(got.Problems) > 0 {
+		if got := servicespec.Build("", web(change), "", nil); !equality.Semantic.DeepEqual(got.Spec, plain()) || len(got.Problems) > 0 {
 			t.Errorf("%s: %+v, %+v", name, got.Spec, got.Problems)
 		}
 	}

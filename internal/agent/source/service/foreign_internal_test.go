@@ -12,7 +12,7 @@ func TestTakeOverMarksLoadBalancer(t *testing.T) {
 	s := &v1.Service{}
 	s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}}
 
-	want := Desired{Request: servicespec.Build(s, "", nil)}
+	want := Desired{Request: servicespec.Build("", s, "", nil)}
 	want.takeOver(s)
 
 	if want.Annotations[v1alpha1.AnnotationTakenOver] != "true" {

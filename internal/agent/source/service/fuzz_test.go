@@ -37,8 +37,8 @@ func FuzzAnnotations(f *testing.F) {
 			}
 			s.Spec.LoadBalancerIP = ip
 		})
-		w := servicespec.Build(s, class, nil)
-		if !reflect.DeepEqual(w, servicespec.Build(s, class, nil)) {
+		w := servicespec.Build("", s, class, nil)
+		if !reflect.DeepEqual(w, servicespec.Build("", s, class, nil)) {
 			t.Fatal("Build is not deterministic")
 		}
 		for _, a := range w.Spec.Addresses {

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/podtargets"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/servicespec"
@@ -39,12 +41,17 @@ func Programmed(l *clusterv1.LoadBalancer) bool {
 // BuildForPods returns the desired LoadBalancer and targets for a Service whose traffic goes straight to its
 // Pods, instead of to node ports as with Build. from holds the Service's EndpointSlices, and existing is the
 // current LoadBalancer, or nil.
-func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Desired {
+func BuildForPods(
+	cluster clusterid.ID, s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice,
+) Desired {
 	before := deref(existing).Spec
 	pods := podtargets.Resolve(s, followRenamedPorts(s, before.Ports, from))
 	w := Desired{Request: *servicespec.New(s, class, "")}
 	w.Pods = pods.Targets
 	set := targettype.PodSet(&before)
+	if !strings.Contains(set, string(cluster)) {
+		set = "" // It holds the Pods of a previous cluster.
+	}
 	for i, p := range s.Spec.Ports {
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
 		if pods.Ports[i] == 0 && len(pods.Targets) > 0 {
@@ -67,8 +74,7 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 	// both the port and the Pods. Otherwise keep the selector, because changing it drains open
 	// connections.
 	if set == "" {
-		prefix := fmt.Sprintf("%.40s-pods", s.Name) // leaves room for the hash and a group index
-		set = hubname.For(types.NamespacedName{Namespace: fmt.Sprint(Key(s), pods.Ports), Name: prefix})
+		set = hubname.For(types.NamespacedName{Namespace: fmt.Sprint(Key(s), pods.Ports), Name: hubname.PodSetPrefix(cluster, s.Name)})
 	}
 	w.Spec.Selector.MatchLabels = map[string]string{v1alpha1.LabelPods: set}
 	w.Complete(s, existing)

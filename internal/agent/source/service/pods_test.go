@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/targettype"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -23,7 +24,7 @@ func TestKeptNodeTargetsStillFailClosed(t *testing.T) {
 		s.FailOpen = ptr.To(false)
 	})}
 
-	want := service.BuildForPods(web(), "", nil, nil)
+	want := service.BuildForPods("", web(), "", nil, nil)
 	want.KeepTargets(local)
 	if ptr.Deref(want.Spec.FailOpen, true) {
 		t.Error("the LoadBalancer fails open, so Nodes without a Pod would get traffic")
@@ -38,7 +39,7 @@ func TestTargetType(t *testing.T) {
 			s.Spec.AllocateLoadBalancerNodePorts, s.Spec.Ports[0].NodePort = ptr.To(false), port
 		})
 	}
-	onPods := &clusterv1.LoadBalancer{Spec: service.BuildForPods(web(), "", nil, nil).Spec}
+	onPods := &clusterv1.LoadBalancer{Spec: service.BuildForPods("", web(), "", nil, nil).Spec}
 	for name, c := range map[string]struct {
 		s        *v1.Service
 		tenant   v1alpha1.TargetType
@@ -129,7 +130,7 @@ func TestBuildForPods(t *testing.T) {
 			"TCP/81, UDP/5353, a [10.0.0.1] Serving"},
 	} {
 		for range 2 { // The order of the EndpointSlices must not matter.
-			w := service.BuildForPods(c.s, "", nil, c.from)
+			w := service.BuildForPods("", c.s, "", nil, c.from)
 			var parts []string
 			for _, p := range w.Spec.Ports {
 				parts = append(parts, fmt.Sprintf("%s/%d", p.Protocol, p.TargetPort))
@@ -152,14 +153,14 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 	from := func(http, dns int32) endpointSlices {
 		return endpointSlices{endpointSlice(http, dns, "a 10.0.0.1 ready")}
 	}
-	l := &clusterv1.LoadBalancer{Spec: service.BuildForPods(web(dualStack), "", nil, from(81, 0)).Spec}
+	l := &clusterv1.LoadBalancer{Spec: service.BuildForPods("", web(dualStack), "", nil, from(81, 0)).Spec}
 	for name, c := range map[string]struct {
 		next    service.Desired
 		changed bool
 	}{
-		"scaled to zero":  {service.BuildForPods(web(dualStack), "", l, nil), false},
-		"port added":      {service.BuildForPods(web(dualStack, dnsPort), "", l, from(81, 54)), false},
-		"new target port": {service.BuildForPods(web(dualStack), "", l, from(82, 0)), true},
+		"scaled to zero":  {service.BuildForPods("", web(dualStack), "", l, nil), false},
+		"port added":      {service.BuildForPods("", web(dualStack, dnsPort), "", l, from(81, 54)), false},
+		"new target port": {service.BuildForPods("", web(dualStack), "", l, from(82, 0)), true},
 	} {
 		if got := targettype.PodSet(&c.next.Spec) != targettype.PodSet(&l.Spec); got != c.changed {
 			t.Errorf("%s: selector changed = %t, want %t", name, got, c.changed)
@@ -169,9 +170,19 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 
 func TestRenamedPortKeepsPods(t *testing.T) {
 	s, from := web(dualStack), endpointSlices{endpointSlice(81, 0, "a 10.0.0.1 ready")}
-	existing := &clusterv1.LoadBalancer{Spec: service.BuildForPods(s, "", nil, from).Spec}
+	existing := &clusterv1.LoadBalancer{Spec: service.BuildForPods("", s, "", nil, from).Spec}
 	s.Spec.Ports[0].Name = "renamed"
-	if w := service.BuildForPods(s, "", existing, from); len(w.Pods) != 1 || w.Spec.Ports[0].TargetPort != 81 {
+	if w := service.BuildForPods("", s, "", existing, from); len(w.Pods) != 1 || w.Spec.Ports[0].TargetPort != 81 {
 		t.Errorf("got Pods %v and ports %v, want one Pod on port 81", w.Pods, w.Spec.Ports)
+	}
+}
+
+func TestPodsOfEachClusterHaveTheirOwnSet(t *testing.T) {
+	for _, previous := range []clusterid.ID{"", clusterid.FromUID("a")} {
+		existing := &clusterv1.LoadBalancer{Spec: service.BuildForPods(previous, web(), "", nil, nil).Spec}
+		next := service.BuildForPods(clusterid.FromUID("b"), web(), "", existing, nil)
+		if set := targettype.PodSet(&next.Spec); set == targettype.PodSet(&existing.Spec) {
+			t.Errorf("the new cluster would write its Pods to the set %s of cluster %q", set, previous)
+		}
 	}
 }

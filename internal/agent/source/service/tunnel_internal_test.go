@@ -18,7 +18,7 @@ func TestTunnelRefusesOnlySCTPPorts(t *testing.T) {
 	for _, protocol := range []v1.Protocol{v1.ProtocolSCTP, v1.ProtocolUDP} {
 		s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Protocol: protocol, Port: 53, TargetPort: intstr.FromInt32(5353)})
 	}
-	w := BuildForPods(s, "", nil, nil)
+	w := BuildForPods("", s, "", nil, nil)
 	w.setTunneledPorts(s, nil, true)
 
 	if len(w.Spec.Ports) != 1 || len(w.tunneledPorts) != 1 || w.tunneledPorts[0].Protocol != v1.ProtocolUDP {

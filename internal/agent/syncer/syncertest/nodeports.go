@@ -8,11 +8,15 @@ import (
 )
 
 // NodePorts implements syncer.NodePorts. All ports are open unless Closed is set.
-type NodePorts struct{ Closed atomic.Bool }
+type NodePorts struct {
+	Closed atomic.Bool
+	// OpensAfterCheck makes each probe end between the building of a Route and the check for a takeover.
+	OpensAfterCheck atomic.Bool
+}
 
 // Wait implements syncer.NodePorts.
-func (n *NodePorts) Wait(syncer.NodePort) time.Duration {
-	if n.Closed.Load() {
+func (n *NodePorts) Wait(port syncer.NodePort) time.Duration {
+	if n.Closed.Load() || n.OpensAfterCheck.Load() && !port.MustOpen {
 		return 100 * time.Millisecond
 	}
 	return 0

@@ -188,7 +188,7 @@ func (t *Table) readHub(ctx context.Context) (hubState, error) {
 		if g.DeletionTimestamp == nil {
 			hub.origins[g.Labels[v1alpha1.LabelPods]] = hubname.OriginOf(g)
 		}
-		if g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes && g.HasServingTarget() {
+		if v1alpha1.NamesNodes(g.Labels) && g.HasServingTarget() {
 			hub.hasNodes = hub.hasNodes || g.Status.ObservedGeneration >= g.Generation
 		}
 		for _, target := range g.Spec.Targets {

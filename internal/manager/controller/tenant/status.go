@@ -136,14 +136,15 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 		other = cluster
 	}
 	mismatch := ""
-	if other != "" && other != s.ClusterUID {
+	isBeingReplaced := f.tenant.Annotations[v1alpha1.AnnotationReplacement] != "" // The old agent is meant to be rejected.
+	if other != "" && other != s.ClusterUID && !isBeingReplaced {
 		bound := "cluster " + s.ClusterUID
 		if s.ClusterUID == "" {
 			bound = "no cluster because its annotation " + v1alpha1.AnnotationClusterUID + " is not a valid UID"
 		}
-		mismatch = fmt.Sprintf("Another cluster's agent was rejected: this Tenant is bound to %s. "+
-			"If the new cluster replaces it, run: kubectl annotate tenant %s --overwrite %s=%s",
-			bound, f.tenant.Name, v1alpha1.AnnotationClusterUID, other)
+		mismatch = fmt.Sprintf("The agent of cluster %s was rejected: this Tenant is bound to %s. "+
+			"If the new cluster replaces it, run: kubectl fairlead replace %s",
+			other, bound, f.tenant.Name)
 	}
 	connected := isBoundCluster && !f.leaseExpired
 	switch {

@@ -56,6 +56,9 @@ const (
 	// ReasonBackendMissing: the address in the Service's status.loadBalancer disappeared; check the
 	// cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours.
 	ReasonBackendMissing = "BackendMissing"
+	// ReasonServedByPreviousCluster: this cluster has replaced another one, but cannot serve the object yet, so
+	// the other cluster still does; fix the cause in the message.
+	ReasonServedByPreviousCluster = "ServedByPreviousCluster"
 	// ReasonServicesMissing: Services disappeared, but the agent did not see them being deleted;
 	// recreate the ones you need. The load balancers of Services that are still missing after 24
 	// hours are deleted.

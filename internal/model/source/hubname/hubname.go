@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -54,6 +55,15 @@ func ServiceOf(o metav1.Object) (types.NamespacedName, bool) {
 // Hashed returns prefix, shortened if necessary, with a hash of all arguments.
 func Hashed(prefix string, identity ...any) string {
 	return For(types.NamespacedName{Namespace: fmt.Sprintln(identity...), Name: prefix})
+}
+
+// PodSetPrefix starts the name of a set of TargetGroups with a Service's Pods. It contains the cluster's ID, so that
+// no two clusters write to one set, and leaves room for a hash and a group index.
+func PodSetPrefix(cluster clusterid.ID, service string) string {
+	if cluster == "" {
+		return fmt.Sprintf("%.40s-pods", service)
+	}
+	return fmt.Sprintf("%.29s-%s-pods", service, cluster)
 }
 
 // PodGroup returns the name of a TargetGroup in a set of Pods. Each set has the index 0.

@@ -42,6 +42,25 @@ func RestrictsAccess(ing *networkingv1.Ingress) bool {
 	return len(s.denial()) > 0
 }
 
+// AccessChange says how the annotations of two versions of an Ingress differ in the clients that they admit.
+type AccessChange struct {
+	// Loosens and Tightens can both be true.
+	Loosens, Tightens bool
+	// Closes is true if only the next version refuses all requests, for example because of an invalid annotation.
+	Closes bool
+}
+
+// CompareAccess compares the access restrictions in the annotations of two Ingresses.
+func CompareAccess(old, next *networkingv1.Ingress) AccessChange {
+	oldSettings, nextSettings := parseAnnotations(old.Annotations), parseAnnotations(next.Annotations)
+	before, after := oldSettings.intendedRule(), nextSettings.intendedRule()
+	return AccessChange{
+		Loosens:  translate.Narrows(after, before),
+		Tightens: translate.Narrows(before, after),
+		Closes:   nextSettings.rejected && !oldSettings.rejected,
+	}
+}
+
 // CanRestrictNeighbors reports whether the other Ingresses of a host may serve further requests while ing is missing.
 func CanRestrictNeighbors(ing *networkingv1.Ingress) bool {
 	return enablesRegex(ing) || RestrictsAccess(ing)

@@ -1,5 +1,6 @@
 // Package nodetargets converts Nodes to targets, and distributes targets over TargetGroups. The groups
-// of Nodes are named nodes-0, nodes-1 and so on, and hold up to 100 targets each.
+// of Nodes are named nodes.ID-0, nodes.ID-1 and so on, after the ID of their cluster, and hold up to 100
+// targets each.
 //
 // A Node is not a target if it is being deleted, has no address, or has the label
 // node.kubernetes.io/exclude-from-external-load-balancers. As in k8s.io/cloud-provider, the label

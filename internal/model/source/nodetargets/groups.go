@@ -10,10 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 )
 
 const (
-	namePrefix = "nodes-"
 	// groupSize is the maximum number of targets in a TargetGroup.
 	groupSize = 100
 	// DefaultHealthPort and HealthPath locate kube-proxy's health endpoint.
@@ -21,20 +21,21 @@ const (
 	HealthPath        = "/healthz"
 )
 
-// GroupName returns the name of the Node TargetGroup with the given index.
-func GroupName(index int) string { return fmt.Sprintf("%s%d", namePrefix, index) }
-
-// Index returns the number in a TargetGroup name that GroupName produced. It returns false for any
-// other name.
-func Index(name string) (int, bool) {
-	text, ok := strings.CutPrefix(name, namePrefix)
-	i, err := strconv.Atoi(text)
-	return i, ok && err == nil && i >= 0 && GroupName(i) == name
+// GroupName returns the name of a cluster's Node TargetGroup with the given index.
+func GroupName(cluster clusterid.ID, index int) string {
+	return fmt.Sprintf("%s-%d", cluster.Qualify(v1alpha1.TargetsNodes), index)
 }
 
-// Labels returns the labels of a Node TargetGroup.
-func Labels() map[string]string {
-	return map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}
+// Index returns the number in a TargetGroup name that GroupName produced for the cluster. It returns false for
+// any other name.
+func Index(cluster clusterid.ID, name string) (int, bool) {
+	i, err := strconv.Atoi(name[strings.LastIndex(name, "-")+1:])
+	return i, err == nil && GroupName(cluster, i) == name
+}
+
+// Labels returns the labels of a cluster's Node TargetGroups, which are also the selector for them.
+func Labels(cluster clusterid.ID) map[string]string {
+	return map[string]string{v1alpha1.LabelTargets: cluster.Qualify(v1alpha1.TargetsNodes)}
 }
 
 // AssignGroups distributes targets over TargetGroups, keyed by index. Existing targets stay in

@@ -7,10 +7,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 )
@@ -115,9 +117,21 @@ func TestNewTargetsFillLowestGroup(t *testing.T) {
 	}
 }
 
+func TestSelectorOfOneClusterExcludesOthers(t *testing.T) {
+	for _, selector := range []clusterid.ID{"", "a", "b"} {
+		for _, group := range []clusterid.ID{"", "a", "b"} {
+			_, isOwnName := nodetargets.Index(selector, nodetargets.GroupName(group, 1))
+			matches := labels.SelectorFromSet(nodetargets.Labels(selector)).Matches(labels.Set(nodetargets.Labels(group)))
+			if isOwnName != (selector == group) || matches != (selector == group) || !v1alpha1.NamesNodes(nodetargets.Labels(group)) {
+				t.Errorf("cluster %q, group of %q: own name: %t, selected: %t", selector, group, isOwnName, matches)
+			}
+		}
+	}
+}
+
 func TestGroupNames(t *testing.T) {
 	for name, want := range map[string]bool{"nodes-0": true, "nodes-12": true, "nodes-": false, "nodes-01": false, "nodes--1": false, "nodes-x": false, "other-0": false} {
-		if _, ok := nodetargets.Index(name); ok != want {
+		if _, ok := nodetargets.Index("", name); ok != want {
 			t.Errorf("%s: %t", name, ok)
 		}
 	}

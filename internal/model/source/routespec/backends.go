@@ -104,3 +104,24 @@ func NewBackend(name string, settings, targets v1alpha1.RouteBackend) v1alpha1.R
 	backend.Protocol = cmp.Or(settings.Protocol, targets.Protocol)
 	return backend
 }
+
+// AssumeBackends returns a copy of spec in which each share that reaches no Service names a backend. Compare then
+// does not count a missing Service as a restriction.
+func AssumeBackends(spec *v1alpha1.RouteSpec) *v1alpha1.RouteSpec {
+	assume := func(shares []v1alpha1.WeightedBackend) {
+		for i := range shares {
+			if !isValidShare(shares[i]) {
+				shares[i].Backend = "assumed"
+			}
+		}
+	}
+
+	spec = spec.DeepCopy()
+	for _, host := range spec.VirtualHosts {
+		assume(host.Passthrough)
+		for _, rule := range host.Rules {
+			assume(rule.Split)
+		}
+	}
+	return spec
+}

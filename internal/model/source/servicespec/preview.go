@@ -12,7 +12,7 @@ func Preview(s *v1.Service) Request {
 		s.Spec.Ports[i].NodePort = placeholderNodePort
 	}
 
-	want := Build(s, "", nil)
+	want := Build("", s, "", nil)
 	want.WarnIgnored(s)
 	return want
 }

@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/feedback"
 	"fairlead.dev/fairlead/internal/model/source/hubname"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
@@ -70,10 +71,10 @@ type Request struct {
 // MaxTimeout is the longest drain or idle timeout that the hub accepts.
 const MaxTimeout = 720 * time.Hour
 
-// Build returns the desired LoadBalancer for a Service with node port targets. existing is the
-// current LoadBalancer, or nil.
-func Build(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Request {
-	r := New(s, class, v1alpha1.TargetsNodes)
+// Build returns the desired LoadBalancer for a Service with node port targets in the given cluster.
+// existing is the current LoadBalancer, or nil.
+func Build(cluster clusterid.ID, s *v1.Service, class string, existing *clusterv1.LoadBalancer) Request {
+	r := New(s, class, cluster.Qualify(v1alpha1.TargetsNodes))
 	r.setPorts(s)
 	r.setHealthCheck(s)
 	r.Complete(s, existing)

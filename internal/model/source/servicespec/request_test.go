@@ -30,7 +30,7 @@ func TestProxyProtocolPerPort(t *testing.T) {
 		l, address := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
 		address.Spec.Holders[0].Ports = []string{"TCP/22", "TCP/443", "UDP/443"}
 		class := proxytest.Class()
-		w := servicespec.Build(s, class.Name, nil)
+		w := servicespec.Build("", s, class.Name, nil)
 		l.Spec = w.Spec
 		snapshot := translate.Build(translate.Objects{
 			LoadBalancers: []*clusterv1.LoadBalancer{l}, Classes: []*v1alpha1.LoadBalancerClass{class}, Addresses: []*v1alpha1.Address{address},
@@ -54,17 +54,17 @@ func TestProxyProtocolPerPort(t *testing.T) {
 func TestProxyProtocolWithoutTCPPortIsReported(t *testing.T) {
 	s := web(annotated("fairlead.dev/proxy-protocol", "V2"))
 	s.Spec.Ports[0].Protocol = v1.ProtocolUDP
-	if w := servicespec.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != feedback.ReasonSettingIgnored {
+	if w := servicespec.Build("", s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != feedback.ReasonSettingIgnored {
 		t.Errorf("got %+v, want a served Service with a warning", w)
 	}
 }
 
 func TestIdleTimeoutAnnotation(t *testing.T) {
-	w := servicespec.Build(web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
+	w := servicespec.Build("", web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
 	if d := w.Spec.IdleTimeout; d == nil || d.Duration != 10*time.Minute {
 		t.Errorf("idle timeout = %v, want 10m", d)
 	}
-	w = servicespec.Build(web(annotated("fairlead.dev/idle-timeout", "10")), "", nil)
+	w = servicespec.Build("", web(annotated("fairlead.dev/idle-timeout", "10")), "", nil)
 	if w.Spec.IdleTimeout != nil || len(w.Problems) != 1 || len(w.Spec.Ports) == 0 {
 		t.Errorf("got %+v, want a served Service with one problem", w)
 	}
