@@ -114,7 +114,7 @@ func Setup(m *setup.Manager, o Options) error {
 			DeleteFunc: func(event.DeleteEvent) bool { return false },
 		}
 		return setup.Watch(c,
-			m.Kind(cluster, nil, predicate.NewPredicateFuncs(hasJoinLabel), setup.ContentChanged),
+			m.Kind(cluster, nil, predicate.NewPredicateFuncs(asksToJoin), setup.ContentChanged),
 			m.Kind(&v1alpha1.Tenant{}, clusterOfTenant, onlyCreation),
 		)
 	}, nil)
@@ -130,8 +130,9 @@ func clusterOfTenant(_ context.Context, tenant client.Object) []reconcile.Reques
 
 func tenantName(cluster client.ObjectKey) string { return cluster.Namespace + "-" + cluster.Name }
 
-func hasJoinLabel(cluster client.Object) bool {
-	return cluster.GetLabels()[v1alpha1.LabelJoin] == "true"
+// asksToJoin reports whether a Cluster has the join label, and has not been replaced by another.
+func asksToJoin(cluster client.Object) bool {
+	return cluster.GetLabels()[v1alpha1.LabelJoin] == "true" && cluster.GetAnnotations()[v1alpha1.AnnotationReplaced] != "true"
 }
 
 // originOf returns the annotation that marks the Tenant of a Cluster.
@@ -152,7 +153,7 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if cluster == nil {
 		return r.reportLeftoverTenant(ctx, req.NamespacedName)
 	}
-	if !hasJoinLabel(cluster) || contract.IsPaused(cluster) || contract.IsMoving(cluster) {
+	if !asksToJoin(cluster) || contract.IsPaused(cluster) || contract.IsMoving(cluster) {
 		return reconcile.Result{}, nil
 	}
 
@@ -166,13 +167,9 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // reportLeftoverTenant warns about the Tenant of a missing Cluster. It must not delete the Tenant,
 // because a running cluster also has no Cluster after clusterctl move, or during a hub restore.
 func (r *reconciler) reportLeftoverTenant(ctx context.Context, cluster client.ObjectKey) (reconcile.Result, error) {
-	tenant := &v1alpha1.Tenant{}
-	if err := r.cache.Get(ctx, client.ObjectKey{Name: tenantName(cluster)}, tenant); err != nil {
-		return reconcile.Result{}, client.IgnoreNotFound(err)
-	}
-	isOwn := v1alpha1.OriginOf(tenant) == v1alpha1.NewOrigin(v1alpha1.OriginCluster, cluster)
-	if !isOwn || tenant.DeletionTimestamp != nil {
-		return reconcile.Result{}, nil
+	tenant, _, err := r.tenantOf(ctx, cluster)
+	if tenant == nil || tenant.DeletionTimestamp != nil {
+		return reconcile.Result{}, err
 	}
 
 	message := fmt.Sprintf("Cluster %s does not exist. If it was deleted, run kubectl fairlead leave %s --force. "+
@@ -189,9 +186,14 @@ func (r *reconciler) sync(ctx context.Context, cluster *unstructured.Unstructure
 		ingress: cluster.GetLabels()[v1alpha1.LabelJoinIngress] == "true",
 		tunnel:  cluster.GetLabels()[v1alpha1.LabelJoinTunnel],
 	}
-	tenant, err := r.ownTenant(ctx, cluster, agent.tenant)
-	if err != nil {
+	tenant, nameTaken, err := r.tenantOf(ctx, client.ObjectKeyFromObject(cluster))
+	switch {
+	case err != nil:
 		return err
+	case tenant != nil:
+		agent.tenant = tenant.Name
+	case nameTaken:
+		return fmt.Errorf("the name %s is in use by another Tenant; join the cluster with kubectl fairlead join", agent.tenant)
 	}
 
 	if cluster.GetDeletionTimestamp() != nil {
@@ -224,17 +226,30 @@ func (r *reconciler) forget(tenant string) {
 	}
 }
 
-// ownTenant returns the named Tenant, or nil if it does not exist. It fails if the Tenant was not
-// created for cluster.
-func (r *reconciler) ownTenant(ctx context.Context, cluster client.Object, name string) (*v1alpha1.Tenant, error) {
-	tenant := &v1alpha1.Tenant{}
-	if err := r.cache.Get(ctx, client.ObjectKey{Name: name}, tenant); err != nil {
-		return nil, client.IgnoreNotFound(err)
+// tenantOf returns the Tenant whose origin is a Cluster, or nil. A Cluster that has replaced another has that one's
+// Tenant, whose name differs from tenantName. nameTaken is true if there is none, and another Tenant has that name.
+func (r *reconciler) tenantOf(ctx context.Context, cluster client.ObjectKey) (_ *v1alpha1.Tenant, nameTaken bool, _ error) {
+	origin := v1alpha1.NewOrigin(v1alpha1.OriginCluster, cluster)
+	named := &v1alpha1.Tenant{}
+	err := r.cache.Get(ctx, client.ObjectKey{Name: tenantName(cluster)}, named)
+	if client.IgnoreNotFound(err) != nil {
+		return nil, false, err
 	}
-	if tenant.Annotations[v1alpha1.AnnotationOrigin] != originOf(cluster) {
-		return nil, fmt.Errorf("the name %s is in use by another Tenant; join the cluster with kubectl fairlead join", name)
+	nameExists := err == nil
+	if nameExists && v1alpha1.OriginOf(named) == origin {
+		return named, false, nil
 	}
-	return tenant, nil
+
+	all := &v1alpha1.TenantList{}
+	if err := r.cache.List(ctx, all, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, false, err
+	}
+	for i := range all.Items {
+		if v1alpha1.OriginOf(&all.Items[i]) == origin {
+			return all.Items[i].DeepCopy(), false, nil
+		}
+	}
+	return nil, nameExists, nil
 }
 
 // needsInstall reports whether to install an agent. That happens once after each start of the manager,
