@@ -116,7 +116,7 @@ func (h *Hub) join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joine
 	}
 	err = h.checkBinding(ctx, o.Name, cluster)
 	if errors.Is(err, errBoundElsewhere) {
-		return nil, fmt.Errorf("%w\n\n%s", err, rebindAdvice(o.Name, cluster))
+		return nil, fmt.Errorf("%w\n\n%s", err, rebindAdvice(o.Name))
 	}
 	if err != nil {
 		return nil, err
@@ -250,11 +250,8 @@ func (h *Hub) managerImage(ctx context.Context) (string, error) {
 
 var errBoundElsewhere = errors.New("in use by another cluster")
 
-func rebindAdvice(tenant string, cluster *Cluster) string {
-	return fmt.Sprintf(`If this cluster replaces that one, run these commands in the hub:
-  kubectl fairlead token revoke tenant %[1]s
-  kubectl annotate tenant %[1]s --overwrite %[2]s=%[3]s
-Then join again. Add --target-cidr if the nodes are in other subnets now.`, tenant, v1alpha1.AnnotationClusterUID, cluster.UID)
+func rebindAdvice(tenant string) string {
+	return fmt.Sprintf("If this cluster replaces that one, run: kubectl fairlead replace %s --from-context OLD --to-context NEW", tenant)
 }
 
 // checkBinding guards against a wrong name or kubeconfig context. It fails if the named Tenant is bound to another

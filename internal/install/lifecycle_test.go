@@ -3,7 +3,6 @@ package install
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,17 +13,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func TestJoinExplainsHowToRebindRebuiltCluster(t *testing.T) {
+func TestJoinAcceptsOtherClusterOnlyAfterRebind(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		tenant := f.addTenant("prod", "old-uid")
 		_, err := f.hub.Join(f.ctx, f.cluster, prodOptions())
-		f.expectRefusal(err, "kubectl annotate")
-		if f.Failed() {
-			return
-		}
+		f.expectRefusal(err, "kubectl fairlead replace prod")
 
-		annotation := regexp.MustCompile(`kubectl annotate tenant prod --overwrite (\S+)=(\S+)`).FindStringSubmatch(err.Error())
-		tenant.Annotations = map[string]string{annotation[1]: annotation[2]}
+		tenant.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: testUID}
 		f.must(f.hubAPI.store.Update(f.ctx, tenant))
 		f.join(prodOptions())
 

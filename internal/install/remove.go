@@ -451,18 +451,24 @@ func inSystemNamespace(name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
 }
 
-// removeAgent deletes the agent, and then its companion Services, credentials and permissions.
-func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
-	h.progress("Removing the agent")
+// stopAgentAndClearGateways is like StopAgent, and also removes the agent's status from Gateway API objects, to which
+// Helm's hooks may not write.
+func (h *Hub) stopAgentAndClearGateways(ctx context.Context, cluster *Cluster) error {
 	if err := h.StopAgent(ctx, cluster); err != nil {
 		return err
 	}
-	if err := h.removeConnectors(ctx, cluster); err != nil {
+	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		return leftovers.RemoveFromGateways(ctx, cluster, slog.New(slog.DiscardHandler))
+	})
+}
+
+// removeAgent deletes the agent, and then its companion Services, credentials and permissions.
+func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
+	h.progress("Removing the agent")
+	if err := h.stopAgentAndClearGateways(ctx, cluster); err != nil {
 		return err
 	}
-	// This is not part of StopAgent, because Helm's hooks may not write to Gateway API objects.
-	cleanUpGateways := func() error { return leftovers.RemoveFromGateways(ctx, cluster, slog.New(slog.DiscardHandler)) }
-	if err := retry.RetryOnConflict(retry.DefaultRetry, cleanUpGateways); err != nil {
+	if err := h.removeConnectors(ctx, cluster); err != nil {
 		return err
 	}
 

@@ -367,12 +367,9 @@ func (h *Hub) ensureProxyIdentity(ctx context.Context, name, pool string) error 
 
 // RevokeTenant invalidates all tokens of a Tenant's agent, and closes its tunnel. The manager recreates the ServiceAccount.
 func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
-	t, err := h.tenant(ctx, name)
+	t, err := h.ReadTenant(ctx, name)
 	if err != nil {
 		return err
-	}
-	if t == nil {
-		return fmt.Errorf("there is no Tenant %s; list them with kubectl get tenants", name)
 	}
 
 	if err := h.removeJoinAccount(ctx, credential.AgentJoinAccount(t.NamespaceName())); err != nil {

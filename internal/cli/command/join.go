@@ -102,7 +102,7 @@ The command first runs "fairlead check --pre" for the tenant cluster, and change
 Use --tunnel if the proxies have no route to the cluster's nodes, or another cluster has the same addresses.
 The command then also installs two connectors, and waits until the proxies reach them.
 
-A Tenant is bound to one cluster. For a rebuilt cluster, the command prints how to rebind the Tenant.`,
+A Tenant is bound to one cluster. To move it to a new or rebuilt cluster, use "fairlead replace".`,
 		Example: "  fairlead join prod-eu --context hub --tenant-context prod-eu",
 		Args:    cobra.ExactArgs(1),
 		RunE: o.run(func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error) {

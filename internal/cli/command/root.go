@@ -39,6 +39,7 @@ func NewRoot() *cobra.Command {
 		newLeaveCommand(),
 		newLogsCommand(),
 		newMigrateCommand(),
+		newReplaceCommand(),
 		newStatusCommand(),
 		newTokenCommand(),
 		newTopCommand(),

@@ -253,8 +253,32 @@ func (v *Overview) addTenants(o *inspect.Objects) {
 		if s, found := inspect.TunnelStage(o, t); found && s.State != output.OK {
 			v.add(Problem{State: s.State, Object: object, Reason: s.Reason, Message: s.Message, Since: s.Since, Fix: s.Fix})
 		}
+		v.addReplacement(o, t)
 	}
 	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// addReplacement warns while a Tenant moves to another cluster, and names the objects that have not moved.
+func (v *Overview) addReplacement(o *inspect.Objects, t *v1alpha1.Tenant) {
+	// Only a rebind sets the annotation, so other Tenants cost nothing.
+	if t.Annotations[v1alpha1.AnnotationClusterUID] == "" {
+		return
+	}
+
+	p := Problem{State: output.Warning, Object: "Tenant " + t.Name}
+	if remaining := inspect.ServedByPreviousCluster(o, t); len(remaining) > 0 {
+		p.Reason = feedback.ReasonServedByPreviousCluster
+		p.Message = fmt.Sprintf("its cluster is being replaced, and the previous one still serves %s, whose targets are no longer updated",
+			output.Count(len(remaining), "object"))
+		p.Affected = remaining
+		p.Fix = fmt.Sprintf("For the causes, run fairlead replace %s --to-context NEW --dry-run.", t.Name)
+	} else if t.Annotations[v1alpha1.AnnotationReplacement] != "" {
+		p.Message = "all objects have moved to its new cluster, but the replacement is not finished"
+		p.Fix = fmt.Sprintf("Run fairlead replace %s --from-context OLD --to-context NEW --finish.", t.Name)
+	} else {
+		return
+	}
+	v.add(p)
 }
 
 func (v *Overview) addVersions(o *inspect.Objects) {
