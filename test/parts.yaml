@@ -71,6 +71,12 @@ e2e:
   about: The proxy's default data planes, a locked IngressClass, and a noisy tenant's HTTP requests
   needs: [build, kube, nft, envoy]
   packages: [test/simulated/features, test/simulated/isolation]
+- name: rebind
+  about: A Tenant that is bound to another cluster by hand
+  estimatedMinutes: 1
+  sharesMachine: true
+  needs: [build, kube]
+  packages: [test/simulated/replace]
 - name: schema
   about: The Helm charts
   needs: [kube, helm]
@@ -286,6 +292,19 @@ long:
   tests: EndpointWithoutClusterAPI|TakeOverVirtualIP
   covers: [internal/cli/endpoint, internal/cli/migrate/controlplane.go, internal/announce/probe.go,
     docs/guides/control-plane-kubeadm.md, docs/guides/migrate-control-plane.md]
+- name: replace
+  about: The replacement of a kubeadm cluster, by the guide's commands
+  needs: [cluster-images, gateway-api]
+  packages: [test/real/cluster]
+  tests: ReplaceCluster
+  covers: [internal/cli/replace, internal/install/replace.go, internal/agent/source/previouscluster, internal/model/source/clusterid,
+    docs/guides/replace-cluster.md]
+- name: replace-faults
+  about: Replacements that are interrupted, refused or forced, of a dead cluster, and with Cluster API
+  sharesMachine: true
+  needs: [build, kube]
+  packages: [test/simulated/replace]
+  covers: [internal/cli/replace, internal/agent/source/previouscluster, internal/manager/controller/autojoin]
 - name: cold-start
   about: A pool of static Pods that returns from a power cut without the hub, and a proxy under systemd
   sharesMachine: true

@@ -1,5 +1,5 @@
 # The benchmarks beside "make bench". README.md describes them.
-.PHONY: bench-aws bench-capi bench-fleet bench-dataplane bench-failover bench-tunnel bench-http
+.PHONY: bench-aws bench-capi bench-fleet bench-dataplane bench-failover bench-tunnel bench-http bench-replace
 
 # Measure the AWS calls and memory of 200 idle load balancers; takes 10 minutes.
 bench-aws: kube moto helm aws-provider
@@ -44,3 +44,7 @@ bench-http: build kube envoy contour traefik
 	@hack/deps.sh ip nft nginx wrk h2load valgrind
 	@test/bench/http/baseline.sh
 	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench/http $(ARGS)
+
+# Measure the replacement of a cluster with 300 Services and 300 Ingresses.
+bench-replace: build kube
+	go run ./test/bench/replace $(ARGS)
