@@ -43,9 +43,10 @@ oldest: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","
 power-cut: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T00:58:42Z","seconds":326,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:52:38Z","seconds":143}
 race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:28:29Z","seconds":70}
-race-unit: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"failed","date":"2027-01-09T02:28:17Z","seconds":1353,"lastFailure":"2027-01-09T02:28:17Z"}
+race-unit: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"failed","date":"2027-01-09T07:19:41Z","seconds":1189,"lastFailure":"2027-01-09T07:19:41Z"}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
+replace: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"passed","date":"2027-01-09T06:59:51Z","seconds":265}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:45:06Z","seconds":112}
 services: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:40:49Z","seconds":844}
