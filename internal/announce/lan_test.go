@@ -393,12 +393,16 @@ func (n *node) stop(cause error) {
 
 // kill ends the process without a shutdown. The kernel keeps running.
 func (n *node) kill() {
+	synctest.Wait() // The test may have woken a proxy that is sending to this one.
 	p := n.process
 	if status := n.status(); status != nil {
 		n.taken = status.Taken.UnsortedList()
 	}
+
+	unlock := n.lan.lock()
 	p.killed = true
 	n.process = nil
+	unlock()
 	p.cancel(nil)
 	synctest.Wait()
 }
