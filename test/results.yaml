@@ -43,7 +43,7 @@ oldest: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","
 power-cut: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T00:58:42Z","seconds":326,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:52:38Z","seconds":143}
 race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:28:29Z","seconds":70}
-race-unit: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"failed","date":"2027-01-09T07:19:41Z","seconds":1189,"lastFailure":"2027-01-09T07:19:41Z"}
+race-unit: {"commit":"98a3e38ac6ba918813268200125fb0ef6f4c018e","result":"passed","date":"2027-01-09T09:30:56Z","seconds":1684,"lastFailure":"2027-01-09T07:19:41Z"}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
 replace: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"passed","date":"2027-01-09T06:59:51Z","seconds":265}
