@@ -24,7 +24,7 @@ dns: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","dat
 endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
 envoy-upgrade: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:43:13Z","seconds":334}
 faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
-gateway-versions: {"commit":"1d78d76240312c6b6691910b58aa9e8029d6cf58","result":"passed","date":"2027-01-09T01:15:23Z","seconds":158,"lastFailure":"2027-01-08T17:09:22Z"}
+gateway-versions: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:52:58Z","seconds":153,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:18:15Z","seconds":344}
 haproxy: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:25:57Z","seconds":58}
 http: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:41:15Z","seconds":114}
@@ -47,14 +47,15 @@ race-unit: {"commit":"98a3e38ac6ba918813268200125fb0ef6f4c018e","result":"passed
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
 replace: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"passed","date":"2027-01-09T06:59:51Z","seconds":265}
+replace-faults: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"failed","date":"2027-01-09T09:50:24Z","seconds":450,"lastFailure":"2027-01-09T09:50:24Z"}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:45:06Z","seconds":112}
 services: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:40:49Z","seconds":844}
 simulation: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:42:51Z","seconds":95}
-slow-api: {"commit":"1d78d76240312c6b6691910b58aa9e8029d6cf58","result":"passed","date":"2027-01-09T01:25:04Z","seconds":739}
+slow-api: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:55:56Z","seconds":782}
 soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
-upgrade: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:05:43Z","seconds":341,"lastFailure":"2027-01-09T01:12:40Z"}
+upgrade: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T10:06:23Z","seconds":624,"lastFailure":"2027-01-09T01:12:40Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
