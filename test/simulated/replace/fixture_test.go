@@ -23,7 +23,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -84,12 +86,27 @@ func (f *fixture) deploy(c *cluster, app string, nodePort, replicas int) {
 	f.waitForPods(c, app)
 }
 
+// waitForPods waits until an application's Pods are ready, and its Service has an endpoint if there are any.
 func (f *fixture) waitForPods(c *cluster, app string) {
 	f.t.Helper()
-	kubetest.Wait(f.t, c.API, &appsv1.Deployment{Namespace: v1.NamespaceDefault, Name: app}, "its Pods", func(d *appsv1.Deployment) error {
+	deployment := &appsv1.Deployment{Namespace: v1.NamespaceDefault, Name: app}
+	kubetest.Wait(f.t, c.API, deployment, "its Pods", func(d *appsv1.Deployment) error {
 		s := d.Status
 		if s.ObservedGeneration < d.Generation || s.UpdatedReplicas != s.Replicas || s.ReadyReplicas != *d.Spec.Replicas {
 			return fmt.Errorf("got the status %+v", s)
+		}
+		return nil
+	})
+
+	isReady := func(e discoveryv1.Endpoint) bool { return ptr.Deref(e.Conditions.Ready, true) }
+	hasReady := func(s discoveryv1.EndpointSlice) bool { return slices.ContainsFunc(s.Endpoints, isReady) }
+	poll.Eventually(f.t, waitTimeout, "the endpoints of "+app, func(ctx context.Context) error {
+		list := &discoveryv1.EndpointSliceList{}
+		if err := c.API.List(ctx, list, client.MatchingLabels{discoveryv1.LabelServiceName: app}); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(list.Items, hasReady) != (deployment.Status.ReadyReplicas > 0) {
+			return errors.New("they do not match the Pods yet")
 		}
 		return nil
 	})
