@@ -44,11 +44,14 @@ const (
 func (b *bench) startPair(part string, previous *bench) {
 	b.start(part)
 	b.raiseRouteMemory()
-	b.startBackend(services)
+	b.applyServices(services)
 
 	previous.start(part + "-previous")
 	previous.raiseRouteMemory()
 	previous.applyServices(services)
+
+	// A fleet that starts later would leave the backend's ports out of its range for node ports.
+	b.startNginx(services)
 }
 
 // newPrevious returns a bench for the older build that baseline.sh has put in a directory of bin.
