@@ -20,8 +20,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// stallReportInterval is how long no object may move before the user is told what the command waits for.
-const stallReportInterval = 15 * time.Second
+const (
+	// stallReportInterval is how long no object may move before the user is told what the command waits for.
+	stallReportInterval = 15 * time.Second
+	// maxPollInterval limits the pause after a slow response, so that the command notices when the move has ended.
+	maxPollInterval = 2 * time.Second
+)
 
 var errStillWaiting = errors.New("stopped waiting")
 
@@ -89,7 +93,8 @@ func (c *command) waitUntilMoved(ctx context.Context, reported sets.Set[*Object]
 			c.Hub.Progress("Waiting for " + c.describeWait(ctx, pending))
 		}
 		// Listing a large Tenant must leave the hub time for the move.
-		if !backoff.Sleep(ctx, max(pollInterval, 4*time.Since(started))) {
+		pause := min(max(pollInterval, 4*time.Since(started)), maxPollInterval)
+		if !backoff.Sleep(ctx, pause) {
 			return fmt.Errorf("%w for %s; the move continues without this command", errStillWaiting, describeObjects(pending))
 		}
 	}
