@@ -1015,7 +1015,7 @@ spec:
                                 description: |-
                                   credentialsVersion is any text that changes with the passwords. The Route's conditions wait until the proxies
                                   have a RouteCertificate with this value, or a higher number, in its annotation fairlead.dev/credentials-version.
-                                  Agents use the Secret's resource version.
+                                  Agents use the Secret's resource version, followed by @ and the cluster's ID. A file with another ID is not awaited.
                                 maxLength: 64
                                 type: string
                               realm:

@@ -13,7 +13,7 @@ type BasicAuth struct {
 	Credentials string `json:"credentials"`
 	// credentialsVersion is any text that changes with the passwords. The Route's conditions wait until the proxies
 	// have a RouteCertificate with this value, or a higher number, in its annotation fairlead.dev/credentials-version.
-	// Agents use the Secret's resource version.
+	// Agents use the Secret's resource version, followed by @ and the cluster's ID. A file with another ID is not awaited.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	CredentialsVersion string `json:"credentialsVersion,omitempty"`

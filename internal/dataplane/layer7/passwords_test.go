@@ -14,6 +14,8 @@ func TestRouteIsPendingWhileItsPasswordsAreOutdated(t *testing.T) {
 		"the Route arrived first":           {expected: "100", received: "99", isPending: true},
 		"both have arrived":                 {expected: "100", received: "100"},
 		"the file arrived first":            {expected: "99", received: "100"},
+		"the versions name one cluster":     {expected: "100@a", received: "99@a", isPending: true},
+		"a new cluster wrote the file":      {expected: "100@a", received: "99@b"},
 		"other texts differ":                {expected: "june", received: "may", isPending: true},
 		"an older agent wrote the file":     {expected: "100"},
 		"the Route's author set no version": {received: "100"},

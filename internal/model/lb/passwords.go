@@ -37,12 +37,21 @@ type Passwords struct {
 
 // IsOlderThan reports whether a Route that expects the given version needs a later update of the file. Versions
 // are normally resource versions, which are ordered. Other texts must be equal. An empty one matches all.
+//
+// A version can end with "@" and its cluster. Versions from different clusters match, because a Route can stay with
+// the previous cluster after the new one has written the file.
 func (p *Passwords) IsOlderThan(expected string) bool {
 	if p.Version == "" || expected == "" {
 		return false
 	}
-	have, haveErr := strconv.ParseUint(p.Version, 10, 64)
-	want, wantErr := strconv.ParseUint(expected, 10, 64)
+	haveNumber, haveCluster, _ := strings.Cut(p.Version, "@")
+	wantNumber, wantCluster, _ := strings.Cut(expected, "@")
+	if haveCluster != wantCluster {
+		return false
+	}
+
+	have, haveErr := strconv.ParseUint(haveNumber, 10, 64)
+	want, wantErr := strconv.ParseUint(wantNumber, 10, 64)
 	if haveErr != nil || wantErr != nil {
 		return p.Version != expected
 	}

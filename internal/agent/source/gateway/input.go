@@ -33,7 +33,7 @@ type model struct {
 // newInput returns an input that records the references that it follows, so that changes to other
 // Services, Secrets, ConfigMaps and Namespaces start no reconcile.
 func (s *source) newInput(ctx context.Context) *graph.Input {
-	in := &graph.Input{SecretNamespaces: s.SecretNamespaces}
+	in := &graph.Input{Cluster: s.ClusterID, SecretNamespaces: s.SecretNamespaces}
 	in.Get = func(ref graph.ObjectRef, into graph.Object) bool {
 		s.references.Store(ref, s.modelNumber) // before the read, so that no change is missed
 		err := s.Tenant.Get(ctx, ref.Key, into)

@@ -35,7 +35,8 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		return err
 	}
 
-	desired, invalid := secretcopy.Passwords(p.Credentials, hubname.OriginFor(kindSecret, key), secret, needs.PasswordsAreMap)
+	origin := hubname.OriginFor(kindSecret, key)
+	desired, invalid := secretcopy.Passwords(b.ClusterID, p.Credentials, origin, secret, needs.PasswordsAreMap)
 	if invalid != nil {
 		p.Refusals["auth-secret"] = fmt.Sprintf("names Secret %s, which %v", key.Name, invalid)
 		if current != nil {
@@ -45,7 +46,7 @@ func (b *builder) preparePasswords(ctx context.Context, p *ingressnginx.Prepared
 		return nil
 	}
 
-	p.CredentialsVersion = secret.ResourceVersion
+	p.CredentialsVersion = secretcopy.PasswordsVersion(b.ClusterID, secret)
 	b.set.Dependencies = append(b.set.Dependencies, syncer.Change{Desired: desired, Current: current})
 	return nil
 }

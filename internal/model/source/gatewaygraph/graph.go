@@ -8,6 +8,7 @@ import (
 	policyv1 "fairlead.dev/fairlead/api/gateway/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/diagnostic"
 	"fairlead.dev/fairlead/internal/model/source/foreignpolicy"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	"fairlead.dev/fairlead/internal/model/source/routespec"
 	"fairlead.dev/fairlead/internal/model/source/secretcopy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -145,6 +146,8 @@ type Input struct {
 	Get func(ObjectRef, Object) bool
 	// assume is set in a preview. It selects the Secrets, ConfigMaps and Namespaces that count as suitable unread.
 	assume func(ObjectRef) bool
+	// Cluster is the cluster that Get reads.
+	Cluster clusterid.ID
 	// SecretNamespaces says which Secrets Get can read.
 	SecretNamespaces secretcopy.Namespaces
 	// Err is the first error of Get. It makes the graph unusable.

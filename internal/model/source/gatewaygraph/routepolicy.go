@@ -89,8 +89,8 @@ func (gr *Graph) convertBasicAuth(p *RoutePolicy) error {
 		if secret == nil {
 			return nil, errors.New("does not exist; create it, or correct spec.basicAuth.secretName")
 		}
-		version = secret.ResourceVersion
-		return secretcopy.Passwords(name, hubname.OriginFor(OriginSecret, key), secret, false)
+		version = secretcopy.PasswordsVersion(gr.Input.Cluster, secret)
+		return secretcopy.Passwords(gr.Input.Cluster, name, hubname.OriginFor(OriginSecret, key), secret, false)
 	})
 	if err != nil {
 		return fmt.Errorf("the Secret %s %w", key, err)

@@ -64,7 +64,7 @@ func NeedsOf(ing *networkingv1.Ingress) *Needs {
 type Prepared struct {
 	// Credentials names the RouteCertificate with the passwords, or is "".
 	Credentials string
-	// CredentialsVersion is the resource version of their Secret.
+	// CredentialsVersion is the version of their Secret; see secretcopy.PasswordsVersion.
 	CredentialsVersion string
 	// AuthByRule is true if an Ingress serves the authenticator. Otherwise, Backends may hold it.
 	AuthByRule bool

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/model/source/clusterid"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -50,14 +51,24 @@ func Trim(object any) (any, error) {
 	return secret, nil
 }
 
-// Passwords returns the RouteCertificate for the users in a Secret. See PasswordFile for the arguments and the error.
-func Passwords(name, origin string, secret *v1.Secret, isMap bool) (*v1alpha1.RouteCertificate, error) {
+// PasswordsVersion returns the credentialsVersion for the passwords in a Secret. It names the cluster, because
+// resource versions are ordered only within one.
+func PasswordsVersion(cluster clusterid.ID, secret *v1.Secret) string {
+	if cluster == "" {
+		return secret.ResourceVersion
+	}
+	return secret.ResourceVersion + "@" + string(cluster)
+}
+
+// Passwords returns the RouteCertificate for the users in a Secret of the given cluster. See PasswordFile for the other
+// arguments and the error.
+func Passwords(cluster clusterid.ID, name, origin string, secret *v1.Secret, isMap bool) (*v1alpha1.RouteCertificate, error) {
 	file, err := PasswordFile(secret, isMap)
 	if err != nil {
 		return nil, err
 	}
 	copied := newCopy(name, origin, v1alpha1.RouteCertificateSpec{Passwords: file})
-	copied.Annotations[v1alpha1.AnnotationCredentialsVersion] = secret.ResourceVersion
+	copied.Annotations[v1alpha1.AnnotationCredentialsVersion] = PasswordsVersion(cluster, secret)
 	return copied, nil
 }
 
