@@ -171,8 +171,8 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 // reportMismatch emits an event in the tenant cluster when the Tenant is bound to another cluster.
 func (c *Registrar) reportMismatch(ctx context.Context, s identity) {
 	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. "+
-		"Use a separate Tenant for this cluster. If this cluster replaces the other one, ask the hub administrator to run "+
-		"kubectl fairlead replace %[1]s", c.tenantName, s.boundUID, s.clusterUID)
+		"This is expected if the other cluster has replaced this one. If this cluster replaces the other one, ask the hub "+
+		"administrator to run kubectl fairlead replace %[1]s. Otherwise, use a separate Tenant for this cluster.", c.tenantName, s.boundUID, s.clusterUID)
 	if !c.setWaitReason(ctx, why) {
 		return
 	}

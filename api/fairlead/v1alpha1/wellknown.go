@@ -214,6 +214,9 @@ const (
 	// AnnotationClusterID is a short hash of the UID of the cluster whose agent wrote an object. If it differs from
 	// that of the Tenant's cluster, the previous cluster still serves the object.
 	AnnotationClusterID = "fairlead.dev/cluster-id"
+	// AnnotationIdleBackends is "true" on a previous cluster's LoadBalancer or Route that has a backend which works in
+	// neither cluster. "fairlead replace" sets it. The agent then waits only for the backends that have Pods.
+	AnnotationIdleBackends = "fairlead.dev/idle-backends"
 	// AnnotationReplacement on a Tenant holds the progress of "fairlead replace" as JSON, until "--finish" ends.
 	AnnotationReplacement = "fairlead.dev/replacement"
 	// AnnotationReplaced, if "true" on a Cluster API Cluster, makes the manager ignore its LabelJoin, because another

@@ -22,6 +22,7 @@ var ownedAnnotations = []string{
 	v1alpha1.AnnotationForwardingFallback,
 	v1alpha1.AnnotationProbes,
 	v1alpha1.AnnotationAgentLacks,
+	v1alpha1.AnnotationIdleBackends, // It applies to one takeover.
 }
 
 // withVersionAnnotations returns a copy of c.Desired with the annotations that make it safe among other versions of

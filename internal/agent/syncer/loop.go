@@ -35,6 +35,7 @@ const (
 	Sync                  // apply the hub objects and report the result
 	Release               // delete the hub objects, then remove the finalizer
 	Detach                // remove the finalizer and keep the hub objects
+	Leave                 // like Detach, and clear the status, because the previous cluster serves the hub objects
 	Prune                 // delete leftover TargetGroups from the hub
 )
 
@@ -161,6 +162,11 @@ func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, err
 	case Release:
 		return l.release(ctx, key, obj, current)
 	case Detach:
+		return 0, l.adapter.RemoveFinalizer(ctx, obj)
+	case Leave:
+		if err := l.adapter.ClearStatus(ctx, obj); err != nil {
+			return 0, err
+		}
 		return 0, l.adapter.RemoveFinalizer(ctx, obj)
 	case Prune:
 		return 0, l.deleteDependencies(ctx, key)

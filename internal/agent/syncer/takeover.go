@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -56,10 +57,19 @@ type Backend struct {
 	NodePort *NodePort
 }
 
-// WhyNotServable returns why proxies cannot send traffic to b yet, or "" if they can. The hub must have accepted the
-// targets, one of them must be ready, and kube-proxy must have opened the node port.
-func (e *Env) WhyNotServable(ctx context.Context, b Backend) string {
+// HasIdleBackends reports whether the takeover of a hub object must not wait for backends that are invalid or have no
+// Pods, because those fail in the previous cluster too.
+func HasIdleBackends(current client.Object) bool {
+	return current.GetAnnotations()[v1alpha1.AnnotationIdleBackends] == "true"
+}
+
+// WhyNotServable returns why proxies cannot send the traffic of the hub object current to b yet, or "" if they can.
+// The hub must have accepted the targets, one of them must be ready, and kube-proxy must have opened the node port.
+func (e *Env) WhyNotServable(ctx context.Context, current client.Object, b Backend) string {
 	if len(b.Selector) == 0 || b.Pods != PodsReady {
+		if HasIdleBackends(current) {
+			return ""
+		}
 		return b.Name + " has no ready endpoint in this cluster"
 	}
 
@@ -78,6 +88,10 @@ func (e *Env) WhyNotServable(ctx context.Context, b Backend) string {
 		return ""
 	}
 
+	if b.NodePort.Nodes != nil && !hasTargetAmong(groups.Items, b.NodePort.Nodes) {
+		return "no Node that runs a ready Pod of " + b.Name + " can be a target; check whether those Nodes are excluded from load balancers"
+	}
+
 	port := *b.NodePort
 	port.MustOpen = true
 	if e.NodePortWait(&port) > 0 {
@@ -85,6 +99,11 @@ func (e *Env) WhyNotServable(ctx context.Context, b Backend) string {
 			"set the annotation %s=false on the Service", port.Port.NodePort, b.Name, v1alpha1.AnnotationProbes)
 	}
 	return ""
+}
+
+func hasTargetAmong(groups []v1alpha1.TargetGroup, names sets.Set[string]) bool {
+	isNamed := func(t v1alpha1.Target) bool { return names.Has(t.Name) }
+	return slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool { return slices.ContainsFunc(g.Spec.Targets, isNamed) })
 }
 
 // whyNotAccepted returns why the hub has not accepted the current targets of all groups, or "". The result does not

@@ -117,7 +117,8 @@ func Explain(err error, token Token, server string) error {
 	case apierrors.IsUnauthorized(err) && token.IsJoinToken():
 		return fmt.Errorf("the hub rejected the join token, which was revoked, was replaced or belongs to another hub; %s", rejoin)
 	case apierrors.IsUnauthorized(err):
-		return fmt.Errorf("the hub rejected the token, which has expired, was revoked or belongs to another hub; %s", rejoin)
+		return fmt.Errorf("the hub rejected the token, which has expired, was revoked or belongs to another hub; "+
+			"unless another cluster has replaced this one, %s", rejoin)
 	case errors.As(err, &certificate):
 		return fmt.Errorf("the certificate of the hub at %s is not trusted (%w); check the hub's address and CA, and %s", server, certificate.Err, rejoin)
 	case errors.As(err, &network):

@@ -187,7 +187,7 @@ func (rec *reconciliation) obsoleteLoadBalancerChanges() (changes []syncer.Chang
 		if rec.desired.loadBalancers[graph.HubIDOf(current)] != nil || current.DeletionTimestamp != nil {
 			continue
 		}
-		if rec.FromPreviousCluster(current) && !rec.deleted.Has(originOf(current)) {
+		if rec.FromPreviousCluster(current) {
 			continue // That cluster may still serve it.
 		}
 		keepReason, until := syncer.EvaluateOrphan(syncer.OrphanState{

@@ -89,15 +89,14 @@ func TestRoutePolicyDoesNotWaitForNewCluster(t *testing.T) {
 	})
 }
 
-func TestDeletingRouteEndsServiceByPreviousCluster(t *testing.T) {
+func TestPreviousClusterServesRouteThatThisOneDeletes(t *testing.T) {
 	run(t, func(f *fixture) {
 		s := newShop(f)
 		s.replaceCluster()
 		s.create(s.route, "shop", webRouteSpec)
 		s.remove(s.route)
-		if route := s.servedRoute(); route != nil {
-			s.Errorf("got the Route %+v, want none", route.Spec)
-		}
+		s.advance(time.Minute)
+		s.expectServedBy("")
 	})
 }
 

@@ -24,13 +24,13 @@ func (rec *reconciliation) delayTakeovers(ctx context.Context) {
 		if next == nil || !rec.FromPreviousCluster(g.Current) || restrictsClients(g, next) {
 			continue
 		}
-		rec.delayTakeover(next, cmp.Or(whyPortLosesRoute(g), rec.whyNotServable(ctx, next)))
+		rec.delayTakeover(next, cmp.Or(whyPortLosesRoute(g), rec.whyNotServable(ctx, g.Current, next)))
 	}
 
 	for id, next := range rec.desired.routes {
 		current := graph.FindOwn(rec.model.hubState.routes, id)
 		if rec.FromPreviousCluster(current) && !routespec.Compare(current, routespec.AssumeBackends(&next.Spec)).Tightens {
-			rec.delayTakeover(next, cmp.Or(rec.whyNotServable(ctx, next), routing.WhyTargetsAreWithheld(next)))
+			rec.delayTakeover(next, cmp.Or(rec.whyNotServable(ctx, current, next), routing.WhyTargetsAreWithheld(next)))
 		}
 	}
 }
@@ -46,18 +46,19 @@ func (rec *reconciliation) delayTakeover(next client.Object, cause string) {
 }
 
 // whyNotServable returns why a backend of a desired LoadBalancer or Route cannot get traffic in this cluster, or "".
-func (rec *reconciliation) whyNotServable(ctx context.Context, next client.Object) string {
+// current is the previous cluster's object.
+func (rec *reconciliation) whyNotServable(ctx context.Context, current, next client.Object) string {
 	// All backends are checked, so that their node ports are probed at the same time.
 	var first string
 	for _, b := range rec.desired.bindings[next] {
-		if b.Unresolved != nil {
+		if b.Unresolved != nil && !syncer.HasIdleBackends(current) {
 			first = cmp.Or(first, b.Unresolved.Message)
 		}
 		for _, name := range slices.Sorted(maps.Keys(b.Backends)) {
 			port := rec.ports.of(b.Backends[name].Port)
 			backend := port.Readiness()
 			backend.Name = "Service " + keyOf(port.Service).String()
-			first = cmp.Or(first, rec.WhyNotServable(ctx, backend))
+			first = cmp.Or(first, rec.WhyNotServable(ctx, current, backend))
 		}
 	}
 	return first
@@ -98,11 +99,11 @@ func layer4Listeners(g *graph.Gateway) (listeners []*graph.Listener) {
 }
 
 // isOnlyInPreviousCluster reports whether an obsolete Route must stay, because the previous cluster serves it and
-// this cluster has never had its origin or its Gateway.
+// this cluster lacks its origin or its Gateway.
 func (rec *reconciliation) isOnlyInPreviousCluster(current *v1alpha1.Route) bool {
 	origin := originOf(current)
 	parent := rec.model.hubState.LoadBalancers[current.Spec.LoadBalancer]
-	if !rec.FromPreviousCluster(current) || parent == nil || rec.deleted.Has(origin) {
+	if !rec.FromPreviousCluster(current) || parent == nil {
 		return false
 	}
 

@@ -112,7 +112,8 @@ func (r *adapter) Prepare(ctx context.Context, ing *networkingv1.Ingress, route 
 	if action == syncer.Sync && r.Defaults.Tenant() == nil {
 		return syncer.ErrorRetry, nil
 	}
-	if action == syncer.Release && r.owns(ing, route) && !showsOtherAddresses(ing, route) {
+	isGivenUp := action == syncer.Release || action == syncer.Leave
+	if isGivenUp && r.owns(ing, route) && !showsOtherAddresses(ing, route) {
 		return 0, r.publish(ctx, ing, nil)
 	}
 	return 0, nil
@@ -127,6 +128,7 @@ func showsOtherAddresses(ing *networkingv1.Ingress, route *v1alpha1.Route) bool 
 //   - Skip if the IngressClasses cannot be read.
 //   - Sync if it has one of the agent's classes. For classes.of, an Ingress being deleted has none.
 //   - Skip if only the previous cluster's agent has served an Ingress of this name.
+//   - Leave if this agent was waiting to take it over. The previous cluster keeps serving it.
 //   - Release if the agent served it before. The loop deletes its Route and removes the finalizer.
 //   - Prune otherwise. The loop leaves ing alone, and deletes only the TargetGroups that an
 //     interrupted sync may have left in the hub.
@@ -140,6 +142,8 @@ func (r *adapter) Decide(ing *networkingv1.Ingress, route *v1alpha1.Route) synce
 		return syncer.Sync
 	case r.FromPreviousCluster(route) && !ingresspatch.HasFinalizer(ing):
 		return syncer.Skip
+	case r.FromPreviousCluster(route):
+		return syncer.Leave
 	case ingresspatch.HasFinalizer(ing) || r.owns(ing, route):
 		return syncer.Release
 	default:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/syncer/syncertest"
 	"fairlead.dev/fairlead/internal/model/source/clusterid"
@@ -105,15 +106,37 @@ func TestIngressOfOtherControllerLeavesPreviousClustersRoute(t *testing.T) {
 	})
 }
 
-func TestDeletingIngressEndsServiceByPreviousCluster(t *testing.T) {
+func TestPreviousClusterServesIngressThatThisOneDeletes(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.serveAndReplaceCluster()
 		ing := newIngress("cart", "/")
 		f.create(ing)
 		f.remove(ing)
 		f.advance(time.Minute)
-		if route := f.findRoute(ing); route != nil {
-			f.Errorf("got the Route %+v, want none", route.Spec)
+		f.wantCluster(ing, "")
+	})
+}
+
+func TestIdleBackendDoesNotExcuseOthers(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.serveAndReplaceCluster()
+		ing := newIngress("cart", "/")
+		ing.Spec.DefaultBackend = &networkingv1.IngressBackend{
+			Service: &networkingv1.IngressServiceBackend{Name: "idle", Port: networkingv1.ServiceBackendPort{Number: 80}},
+		}
+		route := f.route(ing)
+		route.Annotations[v1alpha1.AnnotationIdleBackends] = "true"
+		f.must(f.hub.Update(f.Context(), route))
+
+		f.nodePorts.Closed.Store(true)
+		f.create(newService("web", 80), newEndpoints(), ing)
+		f.advance(time.Minute)
+		f.wantCluster(ing, "")
+
+		f.nodePorts.Closed.Store(false)
+		f.advance(10 * time.Second)
+		if got := clusterid.Of(f.route(ing)); got != f.clusterID {
+			f.Errorf("got the cluster %q, want %q", got, f.clusterID)
 		}
 	})
 }

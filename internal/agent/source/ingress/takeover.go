@@ -152,6 +152,8 @@ func (b *builder) writeOrDelayTakeover(ctx context.Context, desired, current *v1
 		return
 	}
 
+	// The previous cluster's Pods answer the requests.
+	b.problems = slices.DeleteFunc(b.problems, func(p diagnostic.Problem) bool { return p.Reason == feedback.ReasonNoReadyPods })
 	b.served = true
 	wait := b.DelayTakeover(cause)
 	b.set.RequeueAfter = syncer.Soonest(b.set.RequeueAfter, wait.RequeueAfter)
@@ -162,14 +164,15 @@ func (b *builder) writeOrDelayTakeover(ctx context.Context, desired, current *v1
 
 // whyNotServable returns why a backend of the Ingress cannot get requests in this cluster, or "".
 func (b *builder) whyNotServable(ctx context.Context) string {
-	if slices.ContainsFunc(b.problems, func(p diagnostic.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }) {
+	isInvalidBackend := func(p diagnostic.Problem) bool { return p.Reason == feedback.ReasonInvalidBackend }
+	if slices.ContainsFunc(b.problems, isInvalidBackend) && !syncer.HasIdleBackends(b.route) {
 		return "a backend cannot be used; see the other warnings of the Ingress"
 	}
 
 	// All backends are checked, so that their node ports are probed at the same time.
 	var first string
 	for _, backend := range b.backends {
-		first = cmp.Or(first, b.WhyNotServable(ctx, backend))
+		first = cmp.Or(first, b.WhyNotServable(ctx, b.route, backend))
 	}
 	return first
 }

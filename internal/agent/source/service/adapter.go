@@ -169,10 +169,13 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 	case serviceclaim.Ignore:
 		return syncer.Prune
 	case serviceclaim.Release:
-		if r.FromPreviousCluster(l) && serviceclaim.Decide(r.filter, s, nil) == serviceclaim.Ignore {
+		switch {
+		case !r.FromPreviousCluster(l):
+			return syncer.Release
+		case serviceclaim.Decide(r.filter, s, nil) == serviceclaim.Ignore:
 			return syncer.Skip // Only the previous cluster's Service of this name has asked for a load balancer.
 		}
-		return syncer.Release
+		return syncer.Leave
 	}
 	if r.selectClass(s, l).replace && serviceclaim.CreatedFrom(l, s) {
 		return syncer.Release

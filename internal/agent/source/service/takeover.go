@@ -18,7 +18,7 @@ func (r *adapter) delayTakeover(ctx context.Context, s *v1.Service, l *clusterv1
 		return nil
 	}
 
-	cause, err := r.whyNotServable(ctx, s, want)
+	cause, err := r.whyNotServable(ctx, s, l, want)
 	if err != nil {
 		return err
 	}
@@ -45,13 +45,13 @@ func (r *adapter) delayTakeover(ctx context.Context, s *v1.Service, l *clusterv1
 }
 
 // whyNotServable returns why this cluster cannot serve the traffic of s as want describes, or "".
-func (r *adapter) whyNotServable(ctx context.Context, s *v1.Service, want *Desired) (string, error) {
+func (r *adapter) whyNotServable(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired) (string, error) {
 	endpoints, err := podtargets.SlicesOf(ctx, r.Tenant, s)
 	if err != nil {
 		return "", err
 	}
 	if want.Fronts {
-		return whyNotFronted(s, podtargets.PodStateOf(endpoints)), nil
+		return whyNotFronted(s, l, podtargets.PodStateOf(endpoints)), nil
 	}
 
 	backend := syncer.Backend{
@@ -62,7 +62,7 @@ func (r *adapter) whyNotServable(ctx context.Context, s *v1.Service, want *Desir
 	if port, found := probedPort(s); found && v1alpha1.NamesNodes(backend.Selector) {
 		backend.NodePort = podtargets.NewNodePort(s, port, endpoints)
 	}
-	if cause := r.WhyNotServable(ctx, backend); cause != "" {
+	if cause := r.WhyNotServable(ctx, l, backend); cause != "" {
 		return cause, nil
 	}
 
@@ -74,11 +74,11 @@ func (r *adapter) whyNotServable(ctx context.Context, s *v1.Service, want *Desir
 }
 
 // whyNotFronted returns why proxies cannot forward to the load balancer that this cluster has for s, or "".
-func whyNotFronted(s *v1.Service, pods syncer.PodState) string {
+func whyNotFronted(s *v1.Service, l *clusterv1.LoadBalancer, pods syncer.PodState) string {
 	switch {
 	case len(s.Status.LoadBalancer.Ingress) == 0:
 		return "the Service has no address from this cluster's own load balancer; check that controller"
-	case pods != syncer.PodsReady:
+	case pods != syncer.PodsReady && !syncer.HasIdleBackends(l):
 		return "the Service has no ready endpoint in this cluster"
 	}
 	return ""
