@@ -260,7 +260,7 @@ func noLoadBalancerStage(o *inspect.Objects, namespace string, key types.Namespa
 // skipped, so that the output points to the first cause.
 func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.Stage {
 	accepted := acceptedStage(o, l)
-	stages := []output.Stage{accepted}
+	stages := append([]output.Stage{accepted}, previousClusterStages(o, l)...)
 	if held, is := retainedStage(o, l); is {
 		stages = append(stages, held)
 	}
@@ -287,6 +287,20 @@ func loadBalancerStages(o *inspect.Objects, l *clusterv1.LoadBalancer) []output.
 		return stages
 	}
 	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)
+}
+
+// previousClusterStages returns a warning if a LoadBalancer or Route still leads to its Tenant's previous cluster.
+func previousClusterStages(o *inspect.Objects, object client.Object) []output.Stage {
+	if !inspect.PreviousClusterFilter(o, o.TenantOf(object.GetNamespace()))(object) {
+		return nil
+	}
+	return []output.Stage{{
+		Name:    "cluster",
+		State:   output.Warning,
+		Reason:  feedback.ReasonServedByPreviousCluster,
+		Message: "the Tenant's previous cluster still gets the traffic, and its targets are no longer updated",
+		Fix:     output.Fix(feedback.ReasonServedByPreviousCluster),
+	}}
 }
 
 // acceptedStage reports the LoadBalancer's Accepted condition. If the condition is missing or

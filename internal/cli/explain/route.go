@@ -208,7 +208,7 @@ func routeStages(m *routeModel, r *v1alpha1.Route, hostname string) []output.Sta
 		programmed.Fix = backends.Fix
 	}
 	stages := []output.Stage{route, programmed, rules, backends}
-	return slices.Concat(stages, m.mergedStages(r, hostname), routeProxyStages(o, r))
+	return slices.Concat(stages, previousClusterStages(o, r), m.mergedStages(r, hostname), routeProxyStages(o, r))
 }
 
 // routeProxyStages lists the proxies that have a fault which concerns r. It returns nil if there are none.

@@ -11,22 +11,11 @@ import (
 // ServedByPreviousCluster returns the sorted names of a Tenant's Services, Ingresses, Gateways and routes whose
 // traffic still goes to a cluster that the Tenant was bound to earlier.
 func ServedByPreviousCluster(o *Objects, t *v1alpha1.Tenant) []string {
-	if t.BoundClusterUID() == "" || !t.InEffect() {
-		return nil
-	}
-	current := clusterid.FromUID(t.BoundClusterUID())
-	// A cluster without an ID has written no TargetGroup with one; see clusterid.Resolve.
-	usesID := slices.ContainsFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool {
-		return g.Namespace == t.NamespaceName() && clusterid.Of(g) == current
-	})
-
+	isFromPrevious := PreviousClusterFilter(o, t)
 	var names []string
 	add := func(object client.Object) {
-		if object.GetNamespace() != t.NamespaceName() || object.GetDeletionTimestamp() != nil {
-			return
-		}
-		id, origin := clusterid.Of(object), v1alpha1.OriginOf(object)
-		if origin.Kind.RequestsLoadBalancing() && id != current && (id != "" || usesID) {
+		if isFromPrevious(object) {
+			origin := v1alpha1.OriginOf(object)
 			names = append(names, string(origin.Kind)+" "+origin.Key().String())
 		}
 	}
@@ -38,4 +27,26 @@ func ServedByPreviousCluster(o *Objects, t *v1alpha1.Tenant) []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// PreviousClusterFilter returns a function that reports whether a LoadBalancer or Route still leads to a cluster that
+// t was bound to earlier. t may be nil.
+func PreviousClusterFilter(o *Objects, t *v1alpha1.Tenant) func(client.Object) bool {
+	// Only a rebind sets the annotation.
+	if t == nil || t.Annotations[v1alpha1.AnnotationClusterUID] == "" || !t.InEffect() {
+		return func(client.Object) bool { return false }
+	}
+	current := clusterid.FromUID(t.BoundClusterUID())
+	// A cluster without an ID has written no TargetGroup with one; see clusterid.Resolve.
+	usesID := slices.ContainsFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool {
+		return g.Namespace == t.NamespaceName() && clusterid.Of(g) == current
+	})
+
+	return func(object client.Object) bool {
+		if object.GetNamespace() != t.NamespaceName() || object.GetDeletionTimestamp() != nil {
+			return false
+		}
+		id := clusterid.Of(object)
+		return v1alpha1.OriginOf(object).Kind.RequestsLoadBalancing() && id != current && (id != "" || usesID)
+	}
 }
