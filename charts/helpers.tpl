@@ -261,6 +261,12 @@ spec:
 - {apiGroups: [apps], resources: [deployments], resourceNames: [fairlead-agent], verbs: [get, delete]}
 - {apiGroups: [""], resources: [services, services/status], verbs: [list, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status], verbs: [list, patch]}
+{{- range list "gatewayclasses" "gateways" "listenersets" "httproutes" "grpcroutes" "tlsroutes" "tcproutes" "udproutes" "backendtlspolicies" }}
+- {apiGroups: [gateway.networking.k8s.io], resources: [{{ . }}], verbs: [list]}
+- {apiGroups: [gateway.networking.k8s.io], resources: [{{ . }}/status], verbs: [update]}
+{{- end }}
+- {apiGroups: [gateway.fairlead.dev], resources: [routepolicies], verbs: [list]}
+- {apiGroups: [gateway.fairlead.dev], resources: [routepolicies/status], verbs: [update]}
 {{- end -}}
 
 {{/* fairlead.agentCheckRules prints the RBAC rules with which a hook looks for fields that its agent does not know. */}}

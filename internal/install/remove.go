@@ -247,7 +247,7 @@ func (c *Cluster) servedGateways(ctx context.Context) (InUseError, error) {
 }
 
 // StopAgent deletes the agent's Deployment, and then what the agent has left in the cluster: its companion
-// and probe Services, and its finalizers and status on Services and Ingresses.
+// and probe Services, and its finalizers and status on Services, Ingresses and Gateway API objects.
 func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 	deployment := &appsv1.Deployment{ObjectMeta: inSystemNamespace(agentName)}
 	if err := h.remove(ctx, cluster, deployment, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
@@ -262,7 +262,10 @@ func (h *Hub) StopAgent(ctx context.Context, cluster *Cluster) error {
 		if err := leftovers.RemoveProbeService(ctx, cluster); err != nil {
 			return err
 		}
-		return leftovers.RemoveFromIngresses(ctx, cluster, log)
+		if err := leftovers.RemoveFromIngresses(ctx, cluster, log); err != nil {
+			return err
+		}
+		return leftovers.RemoveFromGateways(ctx, cluster, log)
 	})
 }
 
@@ -451,21 +454,10 @@ func inSystemNamespace(name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
 }
 
-// stopAgentAndClearGateways is like StopAgent, and also removes the agent's status from Gateway API objects, to which
-// Helm's hooks may not write.
-func (h *Hub) stopAgentAndClearGateways(ctx context.Context, cluster *Cluster) error {
-	if err := h.StopAgent(ctx, cluster); err != nil {
-		return err
-	}
-	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
-		return leftovers.RemoveFromGateways(ctx, cluster, slog.New(slog.DiscardHandler))
-	})
-}
-
 // removeAgent deletes the agent, and then its companion Services, credentials and permissions.
 func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
 	h.progress("Removing the agent")
-	if err := h.stopAgentAndClearGateways(ctx, cluster); err != nil {
+	if err := h.StopAgent(ctx, cluster); err != nil {
 		return err
 	}
 	if err := h.removeConnectors(ctx, cluster); err != nil {

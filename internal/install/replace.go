@@ -13,18 +13,49 @@ import (
 	"fairlead.dev/fairlead/internal/kube/minversion"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// InstalledAgent describes the agent in a cluster.
-type InstalledAgent struct {
+// Installer says what has installed an agent.
+type Installer struct {
 	// External is true if something other than Join installed the agent, such as Helm or a GitOps tool.
 	External bool
 	// HelmRelease and HelmNamespace are empty unless Helm installed it.
 	HelmRelease, HelmNamespace string
+}
+
+func installerOf(o client.Object) Installer {
+	isFromJoin := func(entry metav1.ManagedFieldsEntry) bool { return entry.Manager == fieldManager }
+	release := o.GetAnnotations()[AnnotationHelmRelease]
+	return Installer{
+		External:      release != "" || !slices.ContainsFunc(o.GetManagedFields(), isFromJoin),
+		HelmRelease:   release,
+		HelmNamespace: o.GetAnnotations()[AnnotationHelmNamespace],
+	}
+}
+
+// ReadInstaller returns what has installed the cluster's agent, even after its Deployment was deleted. The result is
+// empty if the agent's ServiceAccount is gone too.
+func (c *Cluster) ReadInstaller(ctx context.Context) (Installer, error) {
+	for _, o := range []client.Object{&appsv1.Deployment{}, &corev1.ServiceAccount{}} {
+		err := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: agentName}, o)
+		if err == nil {
+			return installerOf(o), nil
+		}
+		if !apierrors.IsNotFound(err) {
+			return Installer{}, err
+		}
+	}
+	return Installer{}, nil
+}
+
+// InstalledAgent describes the agent in a cluster.
+type InstalledAgent struct {
+	Installer
 	// The remaining fields are as in JoinOptions.
 	Ingress, DefaultController bool
 	SecretNamespaces           []string
@@ -40,11 +71,8 @@ func (c *Cluster) ReadAgent(ctx context.Context) (*InstalledAgent, error) {
 		return nil, fmt.Errorf("the agent's Deployment in the cluster at %s has no containers", c.Config.Host)
 	}
 
-	fromJoin := slices.ContainsFunc(d.ManagedFields, func(entry metav1.ManagedFieldsEntry) bool { return entry.Manager == fieldManager })
 	return &InstalledAgent{
-		External:          !fromJoin || d.Annotations[AnnotationHelmRelease] != "",
-		HelmRelease:       d.Annotations[AnnotationHelmRelease],
-		HelmNamespace:     d.Annotations[AnnotationHelmNamespace],
+		Installer:         installerOf(d),
 		Ingress:           hasFlag(d, ingressFlag),
 		DefaultController: IsDefaultController(d),
 		SecretNamespaces:  secretNamespacesOf(d.Spec.Template.Spec.Containers[0].Args),
@@ -125,7 +153,7 @@ func (h *Hub) AgentAccountUID(ctx context.Context, t *v1alpha1.Tenant) (string, 
 // external agent, it deletes only the Deployment.
 func (h *Hub) RetireAgent(ctx context.Context, cluster *Cluster, external bool) error {
 	if external {
-		return h.stopAgentAndClearGateways(ctx, cluster)
+		return h.StopAgent(ctx, cluster)
 	}
 	return h.removeAgent(ctx, cluster)
 }

@@ -1,8 +1,3 @@
-{{- define "fairlead.uninstallAgentRules" -}}
-{{ include "fairlead.agentRemovalRules" . }}
-- {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses, gateways], verbs: [list]}
-{{- end -}}
-
 {{- if include "fairlead.isRelease" . -}}
 {{- /* Helm replaces the agent's CRDs. Older ones would prune newer fields, which may restrict access. */}}
 {{- if .Values.ingress.enabled }}
@@ -13,5 +8,5 @@
 {{- end }}
 
 {{ include "fairlead.hook" (dict "root" . "values" .Values.agent
-  "name" "uninstall-agent" "event" "pre-delete" "rules" (include "fairlead.uninstallAgentRules" .)) }}
+  "name" "uninstall-agent" "event" "pre-delete" "rules" (include "fairlead.agentRemovalRules" .)) }}
 {{- end }}

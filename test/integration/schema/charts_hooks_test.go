@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -49,6 +50,14 @@ func testHookPermissions(t *testing.T, c *kubetest.Cluster) {
 	}
 	if !patchable.Equal(hubCRDs) {
 		t.Errorf("hooks can change the CRDs %q, want %q", sets.List(patchable), sets.List(hubCRDs))
+	}
+
+	// An uninstall removes the agent's status from these kinds.
+	for _, kind := range gatewaygraph.Kinds() {
+		updatesStatus := func(rule rbacv1.PolicyRule) bool { return slices.Contains(rule.Resources, kind.Resource+"/status") }
+		if kind.Name != gatewaygraph.KindReferenceGrant && !slices.ContainsFunc(rules, updatesStatus) {
+			t.Errorf("no hook can update the status of a %s", kind.Name)
+		}
 	}
 }
 
