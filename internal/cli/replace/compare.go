@@ -64,12 +64,16 @@ func (c *comparison) objects() (objects []*Object) {
 			o.changef("only the new cluster has it, so it is published for the first time")
 		case r.Kind == gatewaygraph.KindService:
 			c.compareService(o, r.Key)
+		case !c.agent.ingress:
+			o.blockf("the new cluster's agent serves only Services; set the Helm value ingress.enabled, or the agent's flag --ingress")
 		case r.Kind == kindIngress:
 			c.compareIngress(o, r.Key)
 		default:
 			c.compareGatewayObject(o, r)
 		}
 	}
+
+	c.comparePrecedence(objects)
 	return objects
 }
 
@@ -151,7 +155,7 @@ func (c *comparison) checkData(o *Object, r ref, isServingCertificate bool) {
 		o.blockf("the new cluster's agent could not read %s; add its namespace to --secret-namespaces", describe(r))
 	case old == nil || equality.Semantic.DeepEqual(old, next):
 	case isServingCertificate:
-		o.changef("%s holds another certificate", describe(r))
+		c.compareCertificates(o, r, old, next)
 	default:
 		o.blockf("%s has other data, so other clients may be admitted; copy it from the old cluster", describe(r))
 	}

@@ -94,7 +94,7 @@ func (c *comparison) checkIngressReferences(o *Object, ing *networkingv1.Ingress
 	// The annotation for the target type means the same on an Ingress as on a Service.
 	targets, _ := targettype.Of(&v1.Service{ObjectMeta: ing.ObjectMeta}, c.hub.tenant.Spec.TargetType, nil)
 	for _, service := range ingressnginx.ServicesOf(ing) {
-		c.checkBackend(o, service, targets)
+		c.checkBackend(o, c.next.resolveAlias(service), targets)
 	}
 
 	if c.next.hasUnusableBackend(ing) {

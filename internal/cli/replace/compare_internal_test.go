@@ -1,9 +1,12 @@
 package replace
 
 import (
+	"crypto/x509"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -129,6 +132,7 @@ func TestComparisonFindsWhatWouldBreakOrLoseRestriction(t *testing.T) {
 		"web blocked: it requests the address 203.0.113.9":          newCluster("type: LoadBalancer", "type: LoadBalancer, loadBalancerIP: 203.0.113.9"),
 		"web blocked: it selects its class in another way":          newCluster(annotations, "annotations: {fairlead.dev/class: other}"),
 		"web changes: its drain timeout differs":                    newCluster(annotations, "annotations: {fairlead.dev/drain-timeout: 1m}"),
+		"web blocked: its externalTrafficPolicy is Local":           newCluster("type: LoadBalancer", "type: LoadBalancer, externalTrafficPolicy: Local"),
 		"admin blocked: the new cluster has no Secret shop/users":   newCluster("-name: users"),
 		"admin blocked: Secret shop/users has other data":           newCluster("YW5u", "Ym9i"),
 		"admin changes: Secret shop/tls holds another certificate":  newCluster("b2xk", "bmV3"),
@@ -198,6 +202,66 @@ func TestTargetQuotaMustHoldBothClusters(t *testing.T) {
 		c.objects()
 		if blocker := c.checkTargetQuota(); (blocker != "") != wantBlocker {
 			t.Errorf("with a quota of %d: got the blocker %q, want one: %t", quota, blocker, wantBlocker)
+		}
+	}
+}
+
+func TestAgentWithoutIngressesBlocksRoutes(t *testing.T) {
+	c := newComparison(t, newCluster())
+	c.agent.ingress = false
+	expectFinding(t, c, "admin blocked: the new cluster's agent serves only Services")
+}
+
+func TestObjectsWithoutOriginAreNamed(t *testing.T) {
+	hub := newComparison(t, newCluster()).hub
+	hub.loadBalancers = []clusterv1.LoadBalancer{{Name: checkName}, {Name: "backdoor"}}
+	if got := hub.describeUnmanaged(); !strings.Contains(got, ": LoadBalancer backdoor.") {
+		t.Errorf("got %q, want only the LoadBalancer backdoor", got)
+	}
+}
+
+func TestOrderOfCreationMattersOnlyForRivals(t *testing.T) {
+	const ingress = `{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {namespace: shop, name: %s, creationTimestamp: "%d-01-01T00:00:00Z"}, spec: {ingressClassName: fairlead}}`
+	for _, c := range []struct {
+		secondPath string
+		// secondYear is when the new cluster got the second Ingress. It got the first one in 2011.
+		secondYear int
+		want       string
+	}{
+		{secondPath: "/", secondYear: 2012},
+		{secondPath: "/other", secondYear: 2010},
+		{secondPath: "/", secondYear: 2010, want: `first blocked: Ingress shop/second would override it for the host "c.example.com"`},
+	} {
+		next := newCluster() + fmt.Sprintf(ingress, "first", 2011) + "\n" + fmt.Sprintf(ingress, "second", c.secondYear)
+		compared := newComparison(t, next)
+		for name, path := range map[string]string{"first": "/", "second": c.secondPath} {
+			route := &v1alpha1.Route{Annotations: map[string]string{v1alpha1.AnnotationOrigin: "Ingress/shop/" + name}}
+			route.Spec.Precedence = name
+			route.Spec.VirtualHosts = []v1alpha1.VirtualHost{
+				{Hostnames: []string{"c.example.com"}, Rules: []v1alpha1.RouteRule{{Path: &v1alpha1.PathMatch{Value: path}}}},
+			}
+			compared.hub.add(route)
+		}
+		expectFinding(t, compared, c.want)
+	}
+}
+
+func TestCertificateMustNotGainDefects(t *testing.T) {
+	now := time.Now()
+	certificate := func(issuer, hostname string, validity time.Duration) *x509.Certificate {
+		return &x509.Certificate{RawIssuer: []byte(issuer), RawSubject: []byte(hostname), DNSNames: []string{hostname}, NotAfter: now.Add(validity)}
+	}
+	old := certificate("ca", "*.example.com", time.Hour)
+
+	for want, next := range map[string]*x509.Certificate{
+		"":                                      certificate("other", "a.example.com", time.Hour),
+		"is invalid, or does not match its key": nil,
+		"has expired or is not valid yet":       certificate("ca", "a.example.com", -time.Hour),
+		"is self-signed":                        certificate("a.example.com", "a.example.com", time.Hour),
+		"is not valid for a.example.com":        certificate("ca", "b.example.com", time.Hour),
+	} {
+		if got := findNewDefect(old, next, []string{"a.example.com", "uncovered.example.net"}, now); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -35,6 +35,11 @@ func (c *comparison) compareService(o *Object, key types.NamespacedName) {
 
 	c.checkBackend(o, key, c.hub.tenant.Spec.TargetType)
 
+	isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
+	if isLocal && c.next.canAnswer(key) && !c.podBackends.Has(key) && !c.next.hasEndpointOnEligibleNode(key) {
+		o.blockf("its externalTrafficPolicy is Local, but no Node that runs one of its Pods can be a target; check those Nodes' labels")
+	}
+
 	request := lbclass.RequestOf(s.Annotations)
 	request.Named = class
 	if request.Named != current.Spec.ClassName && !request.Produced(lbclass.CurrentOf(current)) {

@@ -17,6 +17,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -36,7 +37,8 @@ func (c *command) finish(ctx context.Context) error {
 	if slices.ContainsFunc(c.result.Objects, (*Object).isWithOldCluster) {
 		if !c.Force {
 			c.result.State = Incomplete
-			c.result.notef("With --finish --force, their traffic stops, and those that the new cluster lacks lose their addresses.")
+			c.result.notef("To give up the objects above, add --force. Their traffic then stops, " +
+				"and those that the new cluster lacks lose their addresses.")
 			return nil
 		}
 		if err := c.abandonRemaining(ctx); err != nil {
@@ -44,6 +46,7 @@ func (c *command) finish(ctx context.Context) error {
 		}
 	}
 
+	c.noteManualSteps()
 	if !c.isFinished() {
 		if err := c.waitForDrains(ctx); err != nil {
 			return err
@@ -60,6 +63,19 @@ func (c *command) finish(ctx context.Context) error {
 	}
 	c.result.State = Finished
 	return c.removeOldRanges(ctx)
+}
+
+// noteManualSteps says what the old cluster may have left that the command cannot remove.
+func (c *command) noteManualSteps() {
+	if unmanaged := c.hub.describeUnmanaged(); unmanaged != "" {
+		c.result.notef("%s", unmanaged)
+	}
+
+	hasRevoked := ptr.Deref(recordOf(c.hub.tenant), record{}).Account != ""
+	if !hasRevoked && (c.oldAgent != nil || !c.isFinished()) {
+		c.result.notef("The Tenant was bound by hand, so this command has not revoked the old cluster's tokens. If nobody has, "+
+			"run kubectl fairlead token revoke tenant %s, and join the new cluster again.", c.Tenant)
+	}
 }
 
 // forgetRejection removes the old agent's record of its rejection, which the manager would report as a problem.
@@ -84,12 +100,13 @@ func (c *command) abandonRemaining(ctx context.Context) error {
 				return err
 			}
 		default:
-			if err := c.handOver(ctx, o); err != nil {
+			// With its own cluster's ID, the agent takes over the object even if it cannot serve it.
+			if err := c.annotate(ctx, o, v1alpha1.AnnotationClusterID, string(c.hub.newCluster)); err != nil {
 				return err
 			}
 		}
 	}
-	return c.waitUntilMoved(ctx, sets.New[*Object](), func(*Object) bool { return true })
+	return c.waitUntilMoved(ctx)
 }
 
 func (c *command) deleteAll(ctx context.Context, objects []client.Object) error {
@@ -162,15 +179,18 @@ func (c *command) retireOldAgent(ctx context.Context) error {
 		return nil
 	}
 
-	agent := c.oldAgent
+	agent, err := c.From.ReadInstaller(ctx)
+	if err != nil {
+		return fmt.Errorf("reading the old cluster's agent: %w", err)
+	}
 	switch {
-	case agent == nil || !agent.External:
+	case !agent.External:
 	case agent.HelmRelease == "":
 		c.result.NextSteps = []string{"# Remove the agent from the tool that deploys it to the old cluster."}
 	default:
 		c.result.NextSteps = []string{fmt.Sprintf("helm uninstall %s -n %s%s", agent.HelmRelease, agent.HelmNamespace, c.Flags.HelmFrom)}
 	}
-	return c.Hub.RetireAgent(ctx, c.From, agent != nil && agent.External)
+	return c.Hub.RetireAgent(ctx, c.From, agent.External)
 }
 
 // deleteLeftovers deletes the old cluster's TargetGroups, and the copies of its Secrets that no Route refers to.

@@ -72,6 +72,39 @@ func (h *hubObjects) add(o client.Object) {
 	}
 }
 
+// describeUnmanaged names the LoadBalancers and Routes that have no origin, or returns "". No agent updates them. An
+// administrator may have written them, but so may anybody who had the old cluster's credentials.
+func (h *hubObjects) describeUnmanaged() string {
+	var names []string
+	add := func(kind string, o client.Object) {
+		if v1alpha1.OriginOf(o).Kind == "" && o.GetDeletionTimestamp() == nil && o.GetName() != checkName {
+			names = append(names, kind+" "+o.GetName())
+		}
+	}
+	for i := range h.loadBalancers {
+		add("LoadBalancer", &h.loadBalancers[i])
+	}
+	for i := range h.routes {
+		add("Route", &h.routes[i])
+	}
+
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("The hub's namespace %s has objects that no agent manages, so they do not move: %s. "+
+		"Check their targets, and delete those that no administrator has created.", h.tenant.NamespaceName(), listFields(names))
+}
+
+// routesOf returns the Routes that were written for r.
+func (h *hubObjects) routesOf(r ref) (routes []*v1alpha1.Route) {
+	for _, o := range h.byOrigin[r] {
+		if route, isRoute := o.(*v1alpha1.Route); isRoute {
+			routes = append(routes, route)
+		}
+	}
+	return routes
+}
+
 // isOld reports whether another agent than the new cluster's wrote o.
 func (h *hubObjects) isOld(o client.Object) bool { return clusterid.Of(o) != h.newCluster }
 
@@ -168,12 +201,12 @@ func (c *command) refresh(ctx context.Context) error {
 	return nil
 }
 
-// handOver makes the new cluster's agent take over an object, even if it cannot serve it.
-func (c *command) handOver(ctx context.Context, o *Object) error {
-	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationClusterID, c.hub.newCluster)
+// annotate sets an annotation on the hub's LoadBalancers and Routes for o.
+func (c *command) annotate(ctx context.Context, o *Object, key, value string) error {
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, key, value)
 	for _, object := range c.hub.byOrigin[o.ref()] {
 		if err := c.Hub.Patch(ctx, object, client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
-			return fmt.Errorf("handing over %s: %w", o, err)
+			return fmt.Errorf("annotating %s in the hub: %w", o, err)
 		}
 	}
 	return nil

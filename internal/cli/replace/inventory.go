@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ingressv1 "fairlead.dev/fairlead/api/ingress/v1alpha1"
 	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
+	"fairlead.dev/fairlead/internal/model/source/ingressnginx"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -59,6 +61,7 @@ type inventory struct {
 type endpoint struct {
 	address string
 	port    int32
+	node    string
 }
 
 // readInventory lists the objects of a cluster. Secrets and ConfigMaps are read later, and only if an object names
@@ -180,11 +183,33 @@ func readyEndpoints(all []discoveryv1.EndpointSlice) map[types.NamespacedName][]
 		service := types.NamespacedName{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
 		for _, e := range slice.Endpoints {
 			if ptr.Deref(e.Conditions.Ready, true) && len(e.Addresses) > 0 {
-				ready[service] = append(ready[service], endpoint{address: e.Addresses[0], port: port})
+				ready[service] = append(ready[service], endpoint{address: e.Addresses[0], port: port, node: ptr.Deref(e.NodeName, "")})
 			}
 		}
 	}
 	return ready
+}
+
+// resolveAlias returns the Service that an ExternalName Service names, or else the given one.
+func (in *inventory) resolveAlias(service types.NamespacedName) types.NamespacedName {
+	s := in.services[service]
+	if s == nil || s.Spec.Type != v1.ServiceTypeExternalName {
+		return service
+	}
+	named, certain := ingressnginx.ServiceNamedBy(strings.TrimSuffix(s.Spec.ExternalName, "."))
+	if certain || in.services[named] != nil {
+		return named
+	}
+	return service
+}
+
+// hasEndpointOnEligibleNode reports whether a Node that can be a target has a ready endpoint of a Service.
+func (in *inventory) hasEndpointOnEligibleNode(service types.NamespacedName) bool {
+	nodes := sets.New[string]()
+	for _, e := range in.endpoints[service] {
+		nodes.Insert(e.node)
+	}
+	return slices.ContainsFunc(in.eligibleNodes(), func(t v1alpha1.Target) bool { return nodes.Has(t.Name) })
 }
 
 // canAnswer reports whether a Service exists and has somewhere to send its traffic.

@@ -95,8 +95,8 @@ func (c *comparison) addressConflicts() (conflicts []string) {
 	old, next := c.oldNetworks(), c.newNetworks()
 	if shared := overlaps(next.nodes, old.nodes); len(shared) > 0 {
 		conflicts = append(conflicts, fmt.Sprintf("Nodes of both clusters have the addresses %s. Give the new Nodes other addresses. "+
-			"If the new cluster was built on the old one's hosts, omit --from-context, "+
-			"and wait until the Tenant's condition AgentConnected is false.", listFields(shared)))
+			"If the new cluster was built on the old one's hosts, repeat the command without --from-context once the Tenant's "+
+			"condition AgentConnected is false. That takes up to 90 seconds after the old agent has stopped.", listFields(shared)))
 	}
 
 	// One cluster's Pod targets also conflict with Pods of the other that are not targets.
@@ -177,6 +177,26 @@ func (c *command) planRanges(ctx context.Context) {
 		c.result.Blockers = append(c.result.Blockers,
 			fmt.Sprintf("The Tenant's target CIDRs would not contain %s: %s.", listFields(overlaps(missing, missing)), cause))
 	}
+}
+
+// eligibleNodes returns the targets for the Nodes that would get new connections.
+func (in *inventory) eligibleNodes() (targets []v1alpha1.Target) {
+	for i := range in.nodes {
+		target, excluded := nodetargets.Target(&in.nodes[i])
+		if excluded == "" && *target.Ready && target.State == v1alpha1.TargetServing {
+			targets = append(targets, target)
+		}
+	}
+	return targets
+}
+
+// checkNodes returns a blocker if node ports are needed, but no Node of the new cluster can be a target, or "". It
+// needs the results of c.objects.
+func (c *comparison) checkNodes() string {
+	if !c.usesNodes || len(c.next.eligibleNodes()) > 0 {
+		return ""
+	}
+	return "No Node of the new cluster can be a target. Check that one is ready, and lacks the label " + v1.LabelNodeExcludeBalancers + "."
 }
 
 // checkTargetQuota returns a blocker if the Tenant's quota has no room for the targets of both clusters, or "". It

@@ -17,7 +17,9 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/model/source/nodetargets"
 	"fairlead.dev/fairlead/internal/model/tenancy"
+	"fairlead.dev/fairlead/internal/model/translate"
 	"fairlead.dev/fairlead/internal/util/backoff"
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -38,15 +40,31 @@ const (
 	verdictDelay = 3 * time.Second
 )
 
-// checkTargets returns why the proxies cannot reach the new cluster, or "". If it cannot find out, it adds a note.
-func (c *command) checkTargets(ctx context.Context) (blocker string, err error) {
+// The names of the temporary TargetGroups. Like the proxies, the check falls back to a node port if the Nodes' health
+// port is unreachable.
+const (
+	nodesGroup    = checkName + "-nodes"
+	nodePortGroup = checkName + "-node-port"
+	podsGroup     = checkName + "-pods"
+)
+
+// reachability is the result of the check.
+type reachability struct {
+	// problem says why the proxies cannot reach a target. It is empty if they can, or if that is unknown.
+	problem string
+	// reachesNoNode is true if each checked Node has failed on both its health port and a node port.
+	reachesNoNode bool
+}
+
+// checkTargets finds out whether the proxies reach the new cluster. If it cannot, it adds a note.
+func (c *command) checkTargets(ctx context.Context) (_ reachability, err error) {
 	class, err := c.proxiedClass(ctx)
 	if err != nil {
-		return "", err
+		return reachability{}, err
 	}
 	groups := c.sampleGroups()
 	if class == "" || len(groups) == 0 {
-		return "", nil
+		return reachability{}, nil
 	}
 
 	c.Hub.Progress("Checking that the proxies reach the new cluster")
@@ -65,16 +83,16 @@ func (c *command) checkTargets(ctx context.Context) (blocker string, err error) 
 	for _, o := range slices.Backward(objects) {
 		if err := c.Hub.Create(ctx, o); err != nil {
 			c.result.notef("It was not checked that the proxies reach the new cluster: %v", err)
-			return "", ctx.Err()
+			return reachability{}, ctx.Err()
 		}
 	}
 	if err := c.waitUntilProgrammed(ctx, l); err != nil {
 		c.result.notef("It was not checked that the proxies reach the new cluster, because a temporary load balancer is not served: %v", err)
-		return "", ctx.Err()
+		return reachability{}, ctx.Err()
 	}
 
 	if !backoff.Sleep(ctx, verdictDelay) {
-		return "", ctx.Err()
+		return reachability{}, ctx.Err()
 	}
 	return c.findUnreachable(ctx, groups)
 }
@@ -110,25 +128,43 @@ func (c *command) readClasses(ctx context.Context) (map[string]*v1alpha1.LoadBal
 // sampleGroups returns TargetGroups with some Nodes and one Pod of the new cluster, if those will be targets.
 func (c *command) sampleGroups() (groups []*v1alpha1.TargetGroup) {
 	in := c.comparison.next
-	var nodes []v1alpha1.Target
-	for i := range in.nodes {
-		target, excluded := nodetargets.Target(&in.nodes[i])
-		if excluded == "" && *target.Ready && target.State == v1alpha1.TargetServing && len(nodes) < maxCheckedNodes {
-			nodes = append(nodes, target)
-		}
-	}
+	nodes := in.eligibleNodes()
+	nodes = nodes[:min(len(nodes), maxCheckedNodes)]
 	if c.comparison.usesNodes && len(nodes) > 0 {
-		groups = append(groups, c.checkGroup("nodes", c.nodeHealthPort(), nodes))
+		groups = append(groups, c.checkGroup(nodesGroup, c.nodeHealthPort(), nodes))
+		if port := in.openNodePort(); port != 0 {
+			groups = append(groups, c.checkGroup(nodePortGroup, port, nodes))
+		}
 	}
 
 	byName := func(a, b types.NamespacedName) int { return strings.Compare(a.String(), b.String()) }
 	for _, service := range slices.SortedFunc(maps.Keys(c.comparison.podBackends), byName) {
 		if endpoints := in.endpoints[service]; len(endpoints) > 0 && endpoints[0].port != 0 {
 			pod := v1alpha1.Target{Name: endpoints[0].address, UID: endpoints[0].address, Addresses: []string{endpoints[0].address}}
-			return append(groups, c.checkGroup("pods", endpoints[0].port, []v1alpha1.Target{pod}))
+			return append(groups, c.checkGroup(podsGroup, endpoints[0].port, []v1alpha1.Target{pod}))
 		}
 	}
 	return groups
+}
+
+// openNodePort returns the lowest TCP node port of a Service of type LoadBalancer that answers on all Nodes, or 0.
+func (in *inventory) openNodePort() int32 {
+	var ports []int32
+	for key, s := range in.services {
+		isLocal := s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
+		if s.Spec.Type != v1.ServiceTypeLoadBalancer || isLocal || len(in.endpoints[key]) == 0 || translate.ProbesDisabled(s) {
+			continue
+		}
+		for _, port := range s.Spec.Ports {
+			if port.Protocol == v1.ProtocolTCP && port.NodePort != 0 {
+				ports = append(ports, port.NodePort)
+			}
+		}
+	}
+	if len(ports) == 0 {
+		return 0
+	}
+	return slices.Min(ports)
 }
 
 // nodeHealthPort returns the port on which proxies check the old cluster's Nodes.
@@ -141,8 +177,7 @@ func (c *command) nodeHealthPort() int32 {
 	return nodetargets.DefaultHealthPort
 }
 
-func (c *command) checkGroup(kind string, port int32, targets []v1alpha1.Target) *v1alpha1.TargetGroup {
-	name := checkName + "-" + kind
+func (c *command) checkGroup(name string, port int32, targets []v1alpha1.Target) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{Namespace: c.hub.tenant.NamespaceName(), Name: name}
 	g.Labels = map[string]string{v1alpha1.LabelTargets: name}
 	g.Spec.Targets = targets
@@ -178,23 +213,39 @@ func (c *command) waitUntilProgrammed(ctx context.Context, l *clusterv1.LoadBala
 	return errors.New("the proxies did not apply it in time")
 }
 
-// findUnreachable describes the first target that the hub rejects, or that fails its health check.
-func (c *command) findUnreachable(ctx context.Context, groups []*v1alpha1.TargetGroup) (string, error) {
+// findUnreachable describes the first target that the hub rejects, or that fails all of its health checks.
+func (c *command) findUnreachable(ctx context.Context, groups []*v1alpha1.TargetGroup) (reachability, error) {
+	byName := map[string]*v1alpha1.TargetGroup{}
 	for _, g := range groups {
 		if err := c.Hub.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
-			return "", fmt.Errorf("reading the result of the check: %w", err)
+			return reachability{}, fmt.Errorf("reading the result of the check: %w", err)
 		}
 		accepted := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
 		if accepted != nil && accepted.Status == metav1.ConditionFalse {
-			return "The hub rejects targets of the new cluster: " + accepted.Message, nil
+			return reachability{problem: "The hub rejects targets of the new cluster: " + accepted.Message}, nil
 		}
-		if len(g.Status.Targets) > 0 { // It omits the healthy ones.
-			failing := g.Status.Targets[0]
-			return fmt.Sprintf("The proxies cannot reach port %d of %s in the new cluster; check routes and firewalls. %s",
-				g.Spec.HealthCheck.Port, failing.Name, failing.Message), nil
-		}
+		byName[g.Name] = g
 	}
-	return "", nil
+
+	// A group's status omits the healthy targets.
+	nodes, fallback := byName[nodesGroup], byName[nodePortGroup]
+	if fallback != nil {
+		nodes.Status.Targets = slices.DeleteFunc(nodes.Status.Targets, func(failing v1alpha1.TargetStatus) bool {
+			return !slices.ContainsFunc(fallback.Status.Targets, func(t v1alpha1.TargetStatus) bool { return t.Name == failing.Name })
+		})
+	}
+	for _, g := range []*v1alpha1.TargetGroup{nodes, byName[podsGroup]} {
+		if g == nil || len(g.Status.Targets) == 0 {
+			continue
+		}
+		failing := g.Status.Targets[0]
+		return reachability{
+			problem: fmt.Sprintf("The proxies cannot reach port %d of %s in the new cluster; check routes and firewalls. %s",
+				g.Spec.HealthCheck.Port, failing.Name, failing.Message),
+			reachesNoNode: g == nodes && fallback != nil && len(g.Status.Targets) == len(g.Spec.Targets),
+		}, nil
+	}
+	return reachability{}, nil
 }
 
 // removeCheck deletes the temporary objects, including those of an interrupted run.
@@ -202,8 +253,9 @@ func (c *command) removeCheck(ctx context.Context) error {
 	namespace := c.hub.tenant.NamespaceName()
 	for _, o := range []client.Object{
 		&clusterv1.LoadBalancer{Namespace: namespace, Name: checkName},
-		&v1alpha1.TargetGroup{Namespace: namespace, Name: checkName + "-nodes"},
-		&v1alpha1.TargetGroup{Namespace: namespace, Name: checkName + "-pods"},
+		&v1alpha1.TargetGroup{Namespace: namespace, Name: nodesGroup},
+		&v1alpha1.TargetGroup{Namespace: namespace, Name: nodePortGroup},
+		&v1alpha1.TargetGroup{Namespace: namespace, Name: podsGroup},
 	} {
 		if err := c.Hub.Delete(ctx, o); client.IgnoreNotFound(err) != nil {
 			return fmt.Errorf("deleting the temporary object %s: %w", o.GetName(), err)

@@ -11,11 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/model/source/feedback"
+	"fairlead.dev/fairlead/internal/model/source/gatewaygraph"
 	"fairlead.dev/fairlead/internal/model/source/serviceclaim"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -72,37 +75,63 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := c.readClusters(ctx); err != nil {
 		return nil, err
 	}
+
+	step := c.planAndMove
 	if o.Finish {
-		return c.result, c.finish(ctx)
+		step = c.finish
 	}
-
-	if err := c.plan(ctx); err != nil {
-		return nil, err
-	}
-	switch {
-	case c.isFinished():
-		c.result.State = Finished
-		return c.result, nil
-	case c.isBound() && !o.DryRun:
-		// The old cluster's agent has stopped, so a refusal would only leave the objects without updates.
-	case c.isBound() && c.hasBlockers():
-		c.result.State = Incomplete
-		return c.result, nil
-	case len(c.result.Conflicts) > 0, c.hasBlockers() && !o.Force:
-		c.result.State = Refused
-		return c.result, nil
-	case o.DryRun:
-		c.result.State = Possible
-		return c.result, nil
-	}
-
-	err := c.move(ctx)
+	err := step(ctx)
 	if errors.Is(err, errStillWaiting) {
 		c.result.State = Incomplete
 		c.result.notef("The command %v.", err)
-		return c.result, nil
+		err = nil
+	}
+	if c.result.State == Incomplete {
+		c.explainWaits()
 	}
 	return c.result, err
+}
+
+// planAndMove moves the Tenant, unless the plan or the options rule that out.
+func (c *command) planAndMove(ctx context.Context) error {
+	if err := c.plan(ctx); err != nil {
+		return err
+	}
+
+	switch {
+	case c.isFinished():
+		c.result.State = Finished
+	case c.isBound() && !c.DryRun:
+		// The old cluster's agent has stopped, so a refusal would only leave the objects without updates.
+		return c.move(ctx)
+	case c.isBound() && slices.ContainsFunc(c.result.Objects, (*Object).isWithOldCluster):
+		c.result.State = Incomplete
+	case !c.isBound() && (len(c.result.Conflicts) > 0 || c.hasBlockers() && !c.Force):
+		c.result.State = Refused
+	case c.DryRun:
+		c.result.State = Possible
+	default:
+		return c.move(ctx)
+	}
+	return nil
+}
+
+// explainWaits says why the old cluster still serves the objects for which the comparison has found no cause.
+func (c *command) explainWaits() {
+	for _, o := range c.result.Objects {
+		if !o.isWithOldCluster() || o.isBlocked() {
+			continue
+		}
+		o.WaitsFor = fmt.Sprintf("for the cause, run this in the new cluster: kubectl describe %s %s -n %s", strings.ToLower(o.Kind), o.Name, o.Namespace)
+
+		s := c.comparison.next.services[o.ref().Key]
+		if o.Kind != gatewaygraph.KindService || s == nil {
+			continue
+		}
+		if condition := serviceclaim.ShownCondition(s); condition.Reason == feedback.ReasonServedByPreviousCluster {
+			o.WaitsFor = condition.Message
+		}
+	}
 }
 
 // isBound reports whether the Tenant is bound to the new cluster.
@@ -176,6 +205,8 @@ func (c *command) checkIdentities(ctx context.Context) error {
 		return fmt.Errorf("the Tenant %s is being deleted", t.Name)
 	case t.BoundClusterUID() == "":
 		return fmt.Errorf("no cluster has joined as Tenant %s yet; use fairlead join", t.Name)
+	case hasTunnel && !t.Spec.Tunnel && !followsManualMove:
+		return fmt.Errorf("the tunnel of Tenant %s is still draining; repeat the command when the Tenant has no status.tunnel", t.Name)
 	case hasTunnel && !followsManualMove:
 		return fmt.Errorf("the Tenant %s has a tunnel, whose connectors belong to one cluster, so it cannot be replaced without an "+
 			"interruption; join the old cluster with --tunnel=false first, or see docs/guides/replace-cluster.md", t.Name)
@@ -216,6 +247,10 @@ func (c *command) checkIdentities(ctx context.Context) error {
 func (c *command) chooseAgentSettings(ctx context.Context) error {
 	join := &c.Join
 	join.Name = c.Tenant
+	if !c.installsAgent() {
+		c.useExternalSettings()
+		return nil
+	}
 	for origin := range c.hub.byOrigin {
 		join.Ingress = join.Ingress || origin.Kind != string(v1alpha1.OriginService)
 	}
@@ -244,6 +279,20 @@ func (c *command) chooseAgentSettings(ctx context.Context) error {
 	return nil
 }
 
+// useExternalSettings makes the comparison assume the settings of an agent that the command does not install. The
+// printed steps keep the new cluster's settings, or else copy the old one's.
+func (c *command) useExternalSettings() {
+	agent := cmp.Or(c.newAgent, c.oldAgent)
+	c.comparison.agent = agentSettings{
+		filter:           serviceclaim.Filter{ClassPrefix: v1alpha1.GroupVersion.Group, Unclassed: agent.DefaultController},
+		ingress:          agent.Ingress,
+		secretNamespaces: agent.SecretNamespaces,
+	}
+	if c.Join.Image != "" || c.Join.DefaultController != nil || c.Join.SecretNamespaces != nil {
+		c.result.notef("--image, --default-controller and --secret-namespaces are ignored, because Helm or a GitOps tool manages the agent.")
+	}
+}
+
 // installsAgent reports whether the command installs the new agent. An agent from Helm or a GitOps tool is left to
 // that tool, and so is the successor of one.
 func (c *command) installsAgent() bool {
@@ -257,8 +306,10 @@ func (c *command) plan(ctx context.Context) error {
 	if !c.hub.tenant.Spec.Tunnel {
 		c.planRanges(ctx)
 	}
-	if blocker := c.comparison.checkTargetQuota(); blocker != "" {
-		c.result.Blockers = append(c.result.Blockers, blocker)
+	for _, blocker := range []string{c.comparison.checkTargetQuota(), c.comparison.checkNodes(), c.hub.describeUnmanaged()} {
+		if blocker != "" {
+			c.result.Blockers = append(c.result.Blockers, blocker)
+		}
 	}
 
 	// If the old cluster is gone, its addresses may lead to the new one, whose agent removes the old targets.
@@ -275,9 +326,6 @@ func (c *command) plan(ctx context.Context) error {
 	if err := c.findNewCluster(ctx); err != nil {
 		return err
 	}
-	if !c.installsAgent() {
-		return nil
-	}
 	if c.From != nil && c.newAgent == nil {
 		hub, err := c.Hub.WithConnectionOf(ctx, c.From)
 		if err != nil {
@@ -285,7 +333,13 @@ func (c *command) plan(ctx context.Context) error {
 		}
 		c.Hub = hub
 	}
-	return c.Hub.CheckJoin(ctx, c.To, c.Join)
+	if c.installsAgent() {
+		return c.Hub.CheckJoin(ctx, c.To, c.Join)
+	}
+	if c.DryRun && !c.isBound() {
+		c.result.notef("Helm or a GitOps tool manages the agent. The move will print the commands that install it, so have its chart ready.")
+	}
+	return nil
 }
 
 func (c *command) noteUncompared() {
@@ -351,21 +405,25 @@ func (c *command) installAgent(ctx context.Context) error {
 }
 
 // prepare adds the new cluster's ranges, and checks that the proxies reach it. If not, it takes the ranges back and
-// refuses the move.
+// refuses the move. A forced move is refused only if the proxies reach no Node at all.
 func (c *command) prepare(ctx context.Context) error {
 	if err := c.updateTenant(ctx, c.addRanges); err != nil {
 		return err
 	}
-	if c.Force {
-		return nil
-	}
-	blocker, err := c.checkTargets(ctx)
-	if blocker == "" || err != nil {
+	found, err := c.checkTargets(ctx)
+	switch {
+	case found.problem == "" || err != nil:
 		return err
+	case found.reachesNoNode:
+		c.result.Conflicts = append(c.result.Conflicts, found.problem)
+	case c.Force:
+		c.result.notef("%s", found.problem)
+		return nil
+	default:
+		c.result.Blockers = append(c.result.Blockers, found.problem)
 	}
 
 	c.result.State = Refused
-	c.result.Blockers = append(c.result.Blockers, blocker)
 	return c.updateTenant(ctx, func(t *v1alpha1.Tenant) error {
 		t.Spec.TargetCIDRs = slices.DeleteFunc(t.Spec.TargetCIDRs, func(cidr string) bool { return slices.Contains(c.result.AddedCIDRs, cidr) })
 		return nil
@@ -457,7 +515,7 @@ func (c *command) installSteps() []string {
 		release := fmt.Sprintf("%s -n %s", agent.HelmRelease, agent.HelmNamespace)
 		steps = append(steps,
 			fmt.Sprintf("helm get values %s%s -o yaml > agent-values.yaml", release, source),
-			fmt.Sprintf("helm upgrade --install %s%s --create-namespace $CHART -f agent-values.yaml --set joinToken=$TOKEN --wait",
+			fmt.Sprintf("helm upgrade --install %s%s --create-namespace ${CHART:?} -f agent-values.yaml --set joinToken=$TOKEN --wait",
 				release, c.Flags.HelmTo))
 		c.result.notef("Set CHART to the agent's chart. If a GitOps tool manages the release, give that tool the token instead.")
 	}

@@ -70,9 +70,12 @@ type Object struct {
 	Blockers []string `json:"blockers,omitempty"`
 	Changes  []string `json:"changes,omitempty"`
 
+	// WaitsFor says why an object without a blocker has not moved, although the Tenant is bound to the new cluster.
+	WaitsFor string `json:"waitsFor,omitempty"`
+
 	// missing is true if the new cluster has no such object.
 	missing bool
-	// idle is true if a backend gets no traffic in either cluster. The agent would wait for it forever.
+	// idle is true if a backend gets no traffic in either cluster. The agent must not wait for it.
 	idle bool
 }
 
@@ -110,19 +113,19 @@ func (r *Result) countObjects(matches func(*Object) bool) int {
 	return len(slices.DeleteFunc(slices.Clone(r.Objects), func(o *Object) bool { return !matches(o) }))
 }
 
-// WriteText prints the result for people. If all is false, it omits the objects without a blocker.
+// WriteText prints the result for people. If all is false, it omits the objects without a problem.
 func (r *Result) WriteText(w io.Writer, all bool) error {
 	p := output.NewPrinter(w)
 	for _, o := range r.Objects {
-		if all || o.isBlocked() {
+		if all || o.isBlocked() || o.WaitsFor != "" {
 			writeObject(p, o)
 		}
 	}
 	for _, problem := range slices.Concat(r.Conflicts, r.Blockers) {
 		p.Line("✗ %s", problem)
 	}
-	if len(r.AddedCIDRs) > 0 && all {
-		p.Line("The Tenant gets the target CIDRs %s.", strings.Join(r.AddedCIDRs, ", "))
+	if len(r.AddedCIDRs) > 0 && (all || r.State != Refused) {
+		p.Line("The move adds the target CIDRs %s. If other hosts are in them, choose narrower ones with --target-cidr.", strings.Join(r.AddedCIDRs, ", "))
 	}
 	for _, note := range r.Notes {
 		p.Line("Note: %s", note)
@@ -137,7 +140,7 @@ func (r *Result) WriteText(w io.Writer, all bool) error {
 
 func writeObject(p *output.Printer, o *Object) {
 	switch {
-	case o.isBlocked():
+	case o.isBlocked() || o.WaitsFor != "":
 		p.Line("✗ %s", o)
 	case o.ServedBy == NewCluster:
 		p.Line("✓ %s (moved)", o)
@@ -147,6 +150,9 @@ func writeObject(p *output.Printer, o *Object) {
 	for _, blocker := range o.Blockers {
 		p.Line("    blocked: %s", blocker)
 	}
+	if o.WaitsFor != "" {
+		p.Line("    waiting: %s", o.WaitsFor)
+	}
 	for _, change := range o.Changes {
 		p.Line("    changes: %s", change)
 	}
@@ -154,7 +160,10 @@ func writeObject(p *output.Printer, o *Object) {
 
 func (r *Result) summary() string {
 	remaining := r.countObjects((*Object).isWithOldCluster)
+	blocked := r.countObjects((*Object).isBlocked)
 	switch {
+	case r.State == Possible && blocked > 0:
+		return fmt.Sprintf("✓ With --force, the move can start, although %d of %s have a blocker.", blocked, output.Count(remaining, "object"))
 	case r.State == Possible:
 		return fmt.Sprintf("✓ The new cluster can take over %s.", output.Count(remaining, "object"))
 	case r.State == Refused && len(r.Conflicts) > 0:

@@ -32,20 +32,14 @@ var errStillWaiting = errors.New("stopped waiting")
 // waitForObjects reports each object as the new cluster takes it over, and sets the result's state. It does not wait
 // for those with a blocker.
 func (c *command) waitForObjects(ctx context.Context) error {
-	reported := sets.New[*Object]()
-	if err := c.waitUntilMoved(ctx, reported, func(o *Object) bool { return !o.idle }); err != nil {
-		return err
-	}
-
-	// These go last, so that the node ports of their other backends have had time to open.
 	for _, o := range c.result.Objects {
 		if o.idle && o.ServedBy == OldCluster && !o.isBlocked() {
-			if err := c.handOver(ctx, o); err != nil {
+			if err := c.annotate(ctx, o, v1alpha1.AnnotationIdleBackends, "true"); err != nil {
 				return err
 			}
 		}
 	}
-	if err := c.waitUntilMoved(ctx, reported, func(*Object) bool { return true }); err != nil {
+	if err := c.waitUntilMoved(ctx); err != nil {
 		return err
 	}
 
@@ -58,9 +52,10 @@ func (c *command) waitForObjects(ctx context.Context) error {
 	return c.recordMove(ctx)
 }
 
-// waitUntilMoved waits until the proxies have applied the new cluster's version of the matching objects that have no
-// blocker. It reports each moved object that is not in reported, and adds it.
-func (c *command) waitUntilMoved(ctx context.Context, reported sets.Set[*Object], matches func(*Object) bool) error {
+// waitUntilMoved waits until the proxies have applied the new cluster's version of the objects that have no blocker.
+// It reports each object that has moved.
+func (c *command) waitUntilMoved(ctx context.Context) error {
+	reported := sets.New[*Object]()
 	lastReport := time.Now()
 	for {
 		started := time.Now()
@@ -80,7 +75,7 @@ func (c *command) waitUntilMoved(ctx context.Context, reported sets.Set[*Object]
 				reported.Insert(o)
 				lastReport = time.Now()
 				c.Hub.Progress(fmt.Sprintf("Moved %s (%d of %d)", o, len(reported), total))
-			case matches(o) && !o.isBlocked():
+			case !o.isBlocked():
 				pending = append(pending, o)
 			}
 		}

@@ -22,6 +22,9 @@ func TestRebindNeverMisroutes(t *testing.T) {
 			"--target-cidr="+f.old.nodeRange()+","+f.next.nodeRange()))
 
 		f.waitUntilServedBy(f.next, "shop")
+	})
+
+	f.expectNoFailures(4, func() {
 		f.waitForStatus("Service default/admin")
 
 		t.Log("The old cluster keeps serving the Service without Pods, even after both agents restart.")

@@ -84,6 +84,24 @@ func (f *fixture) expectAllServedBy(c *cluster) {
 	}
 }
 
+// addUnreachableNode adds a ready Node to the new cluster, on whose address nothing listens.
+func (f *fixture) addUnreachableNode() {
+	address := f.next.Nodes()[2].Address.Next()
+	node := kubetest.Parse(f.t, fmt.Sprintf(`{apiVersion: v1, kind: Node, metadata: {name: unreachable},
+		status: {addresses: [{type: InternalIP, address: %s}], conditions: [{type: Ready, status: "True"}]}}`, address))
+	kubetest.Must(f.t, f.next.API.Create(f.t.Context(), node))
+}
+
+func (f *fixture) waitUntilGone(api client.Client, o client.Object) {
+	f.t.Helper()
+	poll.Eventually(f.t, waitTimeout, o.GetName()+" to be deleted", func(ctx context.Context) error {
+		if err := api.Get(ctx, client.ObjectKeyFromObject(o), o); !apierrors.IsNotFound(err) {
+			return fmt.Errorf("got the error %w", err)
+		}
+		return nil
+	})
+}
+
 func (f *fixture) setDrainTimeout(timeout string) {
 	f.patch(f.Hub.API, &v1alpha1.Tenant{Name: f.tenant}, fmt.Sprintf(`{"spec":{"maxDrainTimeout":%q}}`, timeout))
 }
@@ -227,10 +245,7 @@ func TestReplaceMovesServiceWithoutPodsInEitherCluster(t *testing.T) {
 func TestReplaceRefusesUnreachableNodes(t *testing.T) {
 	f := newFixture(t, fleet.Options{})
 	f.serveShopAndAdmin(1)
-	address := f.next.Nodes()[2].Address.Next()
-	node := kubetest.Parse(t, fmt.Sprintf(`{apiVersion: v1, kind: Node, metadata: {name: unreachable},
-		status: {addresses: [{type: InternalIP, address: %s}], conditions: [{type: Ready, status: "True"}]}}`, address))
-	kubetest.Must(t, f.next.API.Create(t.Context(), node))
+	f.addUnreachableNode()
 
 	result := f.replace(f.old, f.next, replace.Refused)
 	expectText(t, result.Blockers, "of unreachable in the new cluster")
@@ -238,6 +253,62 @@ func TestReplaceRefusesUnreachableNodes(t *testing.T) {
 		t.Errorf("got the target CIDRs %v, want %v", got, want)
 	}
 	f.expectAllServedBy(f.old)
+}
+
+func TestForcedMoveNeedsOneReachableNode(t *testing.T) {
+	f := newFixture(t, fleet.Options{})
+	f.serveShopAndAdmin(1)
+	for _, n := range f.next.Nodes() {
+		f.patch(f.next.API, &v1.Node{Name: n.Name}, fmt.Sprintf(`{"metadata":{"labels":{%q:""}}}`, v1.LabelNodeExcludeBalancers))
+	}
+	expectText(t, f.replace(f.old, f.next, replace.Refused, "--dry-run").Blockers, "No Node of the new cluster can be a target")
+
+	f.addUnreachableNode()
+	expectText(t, f.replace(f.old, f.next, replace.Refused, "--force").Conflicts, "of unreachable in the new cluster")
+	f.expectAllServedBy(f.old)
+}
+
+// TestDeletedServiceStaysWithClusterThatServesIt deletes a Service in the cluster that does not get its traffic.
+func TestDeletedServiceStaysWithClusterThatServesIt(t *testing.T) {
+	f := newFixture(t, fleet.Options{})
+	f.serveShopAndAdmin(0)
+	f.replace(f.old, f.next, replace.Incomplete, "--force")
+	result := f.replace(f.old, f.next, replace.Incomplete, "--dry-run")
+	expectText(t, result.Objects[0].Blockers, "no ready endpoint")
+	explained := f.run(f.Command(t.Context(), "explain", "service", "admin", "--tenant", f.tenant, "--connect=false"))
+	expectText(t, []string{explained}, "previous cluster still gets the traffic")
+
+	admin := &v1.Service{Namespace: v1.NamespaceDefault, Name: "admin"}
+	shop := &v1.Service{Namespace: v1.NamespaceDefault, Name: "shop"}
+	f.expectNoFailures(0, func() {
+		kubetest.Must(t, f.next.API.Delete(t.Context(), admin))
+		f.waitUntilGone(f.next.API, admin)
+		f.waitForStatus("Service default/admin")
+
+		t.Log("The Tenant goes back to a cluster in which a Service is terminating.")
+		kubetest.Must(t, f.old.API.Delete(t.Context(), shop))
+		f.replace(f.next, f.old, replace.Incomplete, "--force")
+		f.waitUntilGone(f.old.API, shop)
+		f.waitForStatus("Service default/shop")
+	})
+	kubetest.Must(t, errors.Join(f.checkServedBy(t.Context(), f.old, "admin"), f.checkServedBy(t.Context(), f.next, "shop")))
+}
+
+// TestFinishLeavesHelmReleaseUninstallable makes the old agent look like one that Helm has installed.
+func TestFinishLeavesHelmReleaseUninstallable(t *testing.T) {
+	f := newFixture(t, fleet.Options{})
+	f.serveShopAndAdmin(1)
+	f.replace(f.old, f.next, replace.Moved)
+
+	account := &v1.ServiceAccount{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-agent"}
+	for _, o := range []client.Object{account, &appsv1.Deployment{Namespace: account.Namespace, Name: account.Name}} {
+		f.patch(f.old.API, o, `{"metadata":{"annotations":{"meta.helm.sh/release-name":"agent","meta.helm.sh/release-namespace":"fairlead"}}}`)
+	}
+	f.setDrainTimeout("1s")
+	for range 2 {
+		expectText(t, f.replace(f.old, f.next, replace.Finished, "--finish").NextSteps, "helm uninstall agent")
+		kubetest.Must(t, f.old.API.Get(t.Context(), client.ObjectKeyFromObject(account), account))
+	}
 }
 
 func TestReplaceDeadCluster(t *testing.T) {
@@ -261,12 +332,7 @@ func TestReplaceDeadCluster(t *testing.T) {
 
 	f.setDrainTimeout("1s")
 	f.replace(nil, f.next, replace.Finished, "--finish", "--force")
-	poll.Eventually(t, waitTimeout, "the missing Service's LoadBalancer to be deleted", func(ctx context.Context) error {
-		if err := f.Hub.API.Get(ctx, client.ObjectKeyFromObject(forgotten), forgotten); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("got the error %w", err)
-		}
-		return nil
-	})
+	f.waitUntilGone(f.Hub.API, forgotten)
 	f.waitForStatus()
 }
 
@@ -333,12 +399,7 @@ func TestReplaceAutomaticallyJoinedTenant(t *testing.T) {
 
 	t.Log("The Tenant is deleted with the new Cluster.")
 	kubetest.Must(t, f.Hub.API.Delete(t.Context(), clusters[f.next]))
-	poll.Eventually(t, waitTimeout, "the Tenant to be deleted", func(ctx context.Context) error {
-		if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: f.tenant}, &v1alpha1.Tenant{}); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("got the error %w", err)
-		}
-		return nil
-	})
+	f.waitUntilGone(f.Hub.API, &v1alpha1.Tenant{Name: f.tenant})
 }
 
 // startAutomaticJoins restarts the manager with automatic joins, and returns a Cluster object for each cluster. They
