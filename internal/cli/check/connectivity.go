@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli/inspect"
 	"fairlead.dev/fairlead/internal/cli/output"
@@ -38,6 +39,9 @@ const (
 	requestTimeout = 30 * time.Second
 	// hostnameTimeout replaces it for a hostname, which a cloud can publish minutes before it resolves.
 	hostnameTimeout = 4 * time.Minute
+	// refusalTimeout is how long the Service may report a problem that somebody has to fix. A new Service can have
+	// one briefly, such as a lack of targets.
+	refusalTimeout = 30 * time.Second
 	// cleanupTimeout starts when the check ends, so that cleanup also follows a timeout.
 	cleanupTimeout = 3 * time.Minute
 	// createGracePeriod is how long the creation of the namespace can continue after the check ends.
@@ -148,7 +152,7 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	}
 	c.add(output.OK, "Pod", "running on node "+pod.Spec.NodeName, "")
 
-	if err := c.wait(ctx, "the Service to get an address", func() error { return c.serviceProblem(ctx, svc) }); err != nil {
+	if err := c.awaitAddress(ctx, svc); err != nil {
 		fix := "Check the agent's logs. If the agent serves only Services with spec.loadBalancerClass, set --class."
 		if x := meta.FindStatusCondition(svc.Status.Conditions, feedback.ConditionProgrammed); x != nil {
 			fix = cmp.Or(output.Fix(x.Reason), "Run fairlead status to list the problems in the hub.")
@@ -170,6 +174,41 @@ func (c *connectivityCheck) run(ctx context.Context, pod *corev1.Pod) {
 	if ctx.Err() == nil {
 		c.requestFromHub(ctx, host, url)
 	}
+}
+
+// awaitAddress waits until Fairlead serves s, and refreshes s. It gives up early if waiting cannot help.
+func (c *connectivityCheck) awaitAddress(ctx context.Context, s *corev1.Service) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	lastHopeful := time.Now()
+	return c.wait(ctx, "the Service to get an address", func() error {
+		problem := c.serviceProblem(ctx, s)
+		if !isRefused(s) {
+			lastHopeful = time.Now()
+		}
+		if time.Since(lastHopeful) > refusalTimeout {
+			cancel()
+		}
+		return problem
+	})
+}
+
+// isRefused reports whether s is not served because of how the hub or the cluster is set up. Other problems can end
+// by themselves after minutes, as when a cloud creates a load balancer.
+func isRefused(s *corev1.Service) bool {
+	programmed := meta.FindStatusCondition(s.Status.Conditions, feedback.ConditionProgrammed)
+	if programmed == nil {
+		return false
+	}
+
+	switch programmed.Reason {
+	case clusterv1.ReasonNoTargets, clusterv1.ReasonTargetNotAllowed, clusterv1.ReasonNoProxies, clusterv1.ReasonSuspended,
+		clusterv1.ReasonNoClass, clusterv1.ReasonClassNotFound, clusterv1.ReasonClassNotAllowed, clusterv1.ReasonQuotaExceeded,
+		clusterv1.ReasonPoolNotFound, clusterv1.ReasonPoolNotAllowed, clusterv1.ReasonPoolExhausted, clusterv1.ReasonPortNotPermitted:
+		return true
+	}
+	return false
 }
 
 func responseTimeout(host string) time.Duration {
