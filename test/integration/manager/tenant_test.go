@@ -1,6 +1,7 @@
 package manager_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -135,6 +136,7 @@ func (h *hub) testTenantDrift() {
 	binding := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
 	h.update(binding, func(client.Object) { binding.Subjects = other })
 	kubetest.Wait(h.t, h.API, binding, "restored", func(b *rbacv1.RoleBinding) error { return checkAgentSubject(b.Subjects) })
+	h.testBindingOfAnotherRole()
 	published := h.tenantCopy()
 	h.update(published, func(client.Object) { published.Data = nil })
 	h.waitForCopyBoundTo("")
@@ -151,6 +153,24 @@ func (h *hub) testTenantDrift() {
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
 	h.Delete(h.t, account)
 	kubetest.Wait(h.t, h.API, account, "recreated", func(*corev1.ServiceAccount) error { return nil })
+}
+
+// testBindingOfAnotherRole replaces the agent's RoleBinding with one that has neither its role nor its label.
+func (h *hub) testBindingOfAnotherRole() {
+	binding := &rbacv1.RoleBinding{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}
+	wrong := binding.DeepCopy()
+	wrong.RoleRef = rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "view"}
+
+	// The manager can recreate its RoleBinding between the two requests.
+	poll.Eventually(h.t, time.Minute, "the RoleBinding is replaced", func(ctx context.Context) error {
+		return errors.Join(client.IgnoreNotFound(h.API.Delete(ctx, binding)), h.API.Create(ctx, wrong))
+	})
+	kubetest.Wait(h.t, h.API, binding, "repaired", func(b *rbacv1.RoleBinding) error {
+		if b.RoleRef == wrong.RoleRef {
+			return errors.New("it still names the role view")
+		}
+		return checkAgentSubject(b.Subjects)
+	})
 }
 
 func (h *hub) tenantCopy() *corev1.ConfigMap {

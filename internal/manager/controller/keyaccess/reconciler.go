@@ -15,7 +15,6 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/model/tenancy"
 	rbacv1 "k8s.io/api/rbac/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -134,31 +133,15 @@ func runsInHub(proxy client.Object) bool {
 
 // bind creates or updates the RoleBinding of a namespace, or deletes it if there are no subjects.
 func (r *Reconciler) bind(ctx context.Context, namespace string, subjects []rbacv1.Subject) error {
-	current := &rbacv1.RoleBinding{}
-	err := r.Client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: Role}, current)
-	switch {
-	case apierrors.IsNotFound(err) && len(subjects) > 0:
-		return r.create(ctx, newBinding(namespace, subjects))
-	case err != nil:
+	binding := newBinding(namespace, subjects)
+	if len(subjects) > 0 {
+		return kube.EnsureRoleBinding(ctx, r.Client, binding)
+	}
+
+	if err := r.Client.Get(ctx, client.ObjectKeyFromObject(binding), binding); err != nil {
 		return client.IgnoreNotFound(err)
-	case len(subjects) == 0:
-		return client.IgnoreNotFound(r.Client.Delete(ctx, current))
-	case slices.Equal(current.Subjects, subjects):
-		return nil
 	}
-
-	next := current.DeepCopy()
-	next.Subjects = subjects
-	return r.Client.Patch(ctx, next, client.MergeFrom(current), client.FieldOwner(kube.FieldManager))
-}
-
-// create also repairs a RoleBinding that is missing from the cache because it has lost its label.
-func (r *Reconciler) create(ctx context.Context, binding *rbacv1.RoleBinding) error {
-	err := r.Client.Create(ctx, binding.DeepCopy(), client.FieldOwner(kube.FieldManager))
-	if apierrors.IsAlreadyExists(err) {
-		return r.Client.Patch(ctx, binding, client.Merge, client.FieldOwner(kube.FieldManager))
-	}
-	return err
+	return client.IgnoreNotFound(r.Client.Delete(ctx, binding))
 }
 
 // newBinding returns the RoleBinding that lets the given proxies read the RouteCertificates of a namespace,

@@ -41,7 +41,7 @@ func TestBindingWithoutLabelIsRepaired(t *testing.T) {
 	r := &Reconciler{Client: fake.NewClientBuilder().WithObjects(binding).Build()}
 
 	want := []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "current"}}
-	if err := r.create(t.Context(), newBinding("prod", want)); err != nil {
+	if err := r.bind(t.Context(), "prod", want); err != nil {
 		t.Fatal(err)
 	}
 

@@ -22,7 +22,6 @@ import (
 	"fairlead.dev/fairlead/internal/model/translate"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -265,10 +264,7 @@ func (r *Reconciler) ensureRBAC(ctx context.Context, t *v1alpha1.Tenant) error {
 	if err := ensure(ctx, r.Client, account, &corev1.ServiceAccount{}, func(have *corev1.ServiceAccount) bool { return true }, nil); err != nil {
 		return err
 	}
-	binding := roleBinding(t)
-	return ensure(ctx, r.Client, binding, &rbacv1.RoleBinding{}, func(have *rbacv1.RoleBinding) bool {
-		return equality.Semantic.DeepEqual(have.Subjects, binding.Subjects) && have.RoleRef == binding.RoleRef
-	}, func(have *rbacv1.RoleBinding) { have.Subjects = binding.Subjects })
+	return kube.EnsureRoleBinding(ctx, r.Client, roleBinding(t))
 }
 
 // ensure creates want, or patches the existing object if it is out of date. want must have the
