@@ -13,7 +13,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	elbv1 "github.com/aws/aws-sdk-go-v2/service/elasticloadbalancing"
 	"github.com/aws/aws-sdk-go-v2/service/elasticloadbalancing/types"
-	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // classicIdleSeconds replaces the default of 60 seconds, which closes idle watches and exec streams.
@@ -112,12 +111,9 @@ func (s *classicService) changes(n network) ([]change, error) {
 	if differs(n.securityGroups, s.lb.SecurityGroups) {
 		out = append(out, step("the security groups", s.api.ApplySecurityGroupsToLoadBalancer, &elbv1.ApplySecurityGroupsToLoadBalancerInput{LoadBalancerName: name, SecurityGroups: n.securityGroups}))
 	}
-	want, have := sets.New(n.subnets...), sets.New(s.lb.Subnets...)
-	if add := sets.List(want.Difference(have)); len(add) > 0 {
-		out = append(out, step("the subnets", s.api.AttachLoadBalancerToSubnets, &elbv1.AttachLoadBalancerToSubnetsInput{LoadBalancerName: name, Subnets: add}))
-	}
-	if remove := sets.List(have.Difference(want)); len(want) > 0 && len(remove) > 0 {
-		out = append(out, step("the subnets", s.api.DetachLoadBalancerFromSubnets, &elbv1.DetachLoadBalancerFromSubnetsInput{LoadBalancerName: name, Subnets: remove}))
+	if differs(n.subnets, s.lb.Subnets) {
+		replace := func(ctx context.Context) error { return replaceSubnets(ctx, s, s.lb.Subnets, n.subnets) }
+		out = append(out, change{subject: "the subnets", apply: replace})
 	}
 	if len(r.Desired.Ports) > 0 { // A Classic Load Balancer has one health check for all ports.
 		h := newHealthCheck(r.Desired.HealthCheck, r.Desired.Ports[0].TargetPort)

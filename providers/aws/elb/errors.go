@@ -27,7 +27,7 @@ func fixFor(code string) string {
 		return "correct spec.staticAddresses"
 	case "OperationNotPermitted":
 		return "check the load balancer's deletion protection and the account's restrictions"
-	case "InvalidConfigurationRequest", "InvalidScheme", "ValidationError":
+	case codeInvalidConfiguration, "InvalidScheme", "ValidationError":
 		return "correct this setting in the object or its LoadBalancer"
 	}
 	return ""
