@@ -1,20 +1,10 @@
-# Serves the Ingresses of all tenants on one address. Apply to the hub after hub.yaml, and point the
-# DNS name *.lb.example.com at the address of the LoadBalancer.
-apiVersion: fairlead.dev/v1alpha1
-kind: LoadBalancerClass
-metadata:
-  name: edge
-  annotations:
-    fairlead.dev/is-default-class: "true"
-spec:
-  proxy:
-    pool: edge
-  addressPools: [public]
-  ingress:
-    # The Ingress "shop" of the tenant prod-eu answers at shop.prod-eu.lb.example.com.
-    domain: lb.example.com
-    sharedLoadBalancer: ingress
----
+# Serves the Ingresses of all tenants on one address. Apply to the hub, and then make the class use it:
+#
+#   kubectl patch loadbalancerclass edge --type merge \
+#     -p '{"spec":{"ingress":{"sharedLoadBalancer":"ingress","domain":"lb.example.com"}}}'
+#
+# Point the DNS name *.lb.example.com at the address of the LoadBalancer. The Ingress "shop" of the
+# tenant prod-eu then answers at shop.prod-eu.lb.example.com.
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: LoadBalancer
 metadata:

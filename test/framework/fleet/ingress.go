@@ -43,7 +43,7 @@ func ingressHostname(tenant string) string { return "shop." + tenant + ".lb.exam
 
 func (f *Fleet) caFile() string { return filepath.Join(f.Dir, "ingress-ca.crt") }
 
-// applySharedIngress creates the shared LoadBalancer and the hub's default certificate.
+// applySharedIngress creates the shared LoadBalancer, makes the class use it, and creates the hub's default certificate.
 func (f *Fleet) applySharedIngress(ctx context.Context) error {
 	objects, err := f.Network.Example("shared-ingress.yaml")
 	if err != nil {
@@ -56,10 +56,19 @@ func (f *Fleet) applySharedIngress(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(f.caFile(), chain, 0o644), f.Hub.Apply(ctx, objects...), f.Hub.API.Create(ctx, &v1.Secret{
+	certificate := &v1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DefaultCertificateSecret},
-		Type:       v1.SecretTypeTLS, Data: map[string][]byte{v1.TLSCertKey: chain, v1.TLSPrivateKeyKey: key},
-	}))
+		Type:       v1.SecretTypeTLS,
+		Data:       map[string][]byte{v1.TLSCertKey: chain, v1.TLSPrivateKeyKey: key},
+	}
+
+	const useSharedAddress = `{"spec":{"ingress":{"sharedLoadBalancer":"ingress","domain":"lb.example.com"}}}`
+	return errors.Join(
+		os.WriteFile(f.caFile(), chain, 0o644),
+		f.Hub.API.Patch(ctx, &v1alpha1.LoadBalancerClass{Name: "edge"}, client.RawPatch(types.MergePatchType, []byte(useSharedAddress))),
+		f.Hub.Apply(ctx, objects...),
+		f.Hub.API.Create(ctx, certificate),
+	)
 }
 
 // ServeIngress applies the example Ingress to a tenant, and waits until the tenant's Pods answer its
