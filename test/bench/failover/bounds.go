@@ -25,6 +25,7 @@ var (
 )
 
 // The longest reaction to the loss of the hub, of a tunnel's path and of Envoy, in seconds.
+// The first is mostly deliberate: a proxy waits about 20 seconds, so that a slow hub moves no address.
 var (
 	hubLostBounds     = report.AtMost(30, 27) // 24.4
 	tunnelLostBounds  = report.AtMost(8, 7.5) // 6.0

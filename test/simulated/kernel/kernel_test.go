@@ -21,7 +21,9 @@ import (
 
 const (
 	// settingsEnv is set only in the guest. It holds the path of a file with the settings.
-	settingsEnv  = "FAIRLEAD_GUEST_SETTINGS"
+	settingsEnv = "FAIRLEAD_GUEST_SETTINGS"
+	// guestTimeout only ends a guest that hangs. Without hardware virtualization, the attacks of TestCgroupV2 have
+	// taken 20 minutes.
 	guestTimeout = 40 * time.Minute
 )
 

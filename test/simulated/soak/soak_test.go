@@ -12,7 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// Without `make soak`, the test runs the first round of this seed, in which a proxy loses the hub.
+// Without `make soak`, the test runs the first round of this seed, in which a proxy loses the hub. CI has no time for
+// a second round, so the long parts soak and random-soak run the others.
 const defaultSeed, defaultDuration = "111", "30s"
 
 func TestSoak(t *testing.T) {
