@@ -49,6 +49,7 @@ func TestTunnelClusters(t *testing.T) {
 	}
 
 	eu.step("has an authenticator and affinity", (*tunnelLab).checkAuthenticatorAndAffinity)
+	eu.step("avoids a Pod that resets requests", (*tunnelLab).checkEjection)
 	eu.step("has no node port", func(l *tunnelLab) { l.waitForNone(l.tenant, "services -A -o jsonpath='{..nodePort}'") })
 	eu.step("sees Pod addresses in explain", func(l *tunnelLab) { l.expectPodAddresses("Inspect the targets") })
 	eu.step("sees Pod addresses in logs", func(l *tunnelLab) {
@@ -233,6 +234,35 @@ func (l *tunnelLab) checkAuthenticatorAndAffinity() {
 	expect("the authenticator refuses strangers", "", "401", 0)
 	expect("both Pods answer a client that ignores cookies", "-b session=ann", "200", 2)
 	expect("one Pod answers a client that keeps cookies", "-b session=ann -b /dev/null", "200", 1)
+}
+
+// checkEjection has one of six Pods reset its requests while it stays ready.
+func (l *tunnelLab) checkEjection() {
+	// The example's image is an alias of the test server, whose command apps can misbehave.
+	const withFaults = `s#^( *)image: .*#&\n\1command: [/bin/testpod, apps]#`
+	l.tenant.kubectl("create -f <(sed -E '%s' examples/balancing.yaml)", withFaults)
+	defer l.tenant.kubectl("delete --timeout=2m -f examples/balancing.yaml")
+	l.tenant.kubectl("rollout status deployment/catalog --timeout=2m")
+	address := l.tenant.waitForAddress("ingress/catalog")
+	bad := l.tenant.kubectl("get pods -l app=catalog -o jsonpath='{.items[0].metadata.name}'")
+
+	const requests = 300
+	post := func(flags string) string {
+		const curl = `curl -s -m 5 -X POST -w 'status %%{http_code}\n' -H 'Host: catalog.apps.example.com' %s 'http://%s/?[1-%d]' || true`
+		return l.on(client, fmt.Sprintf(curl, flags, address, requests))
+	}
+	l.soon("the Pod gets requests", func() error { return contains("the responses", post(""), bad) })
+
+	// Round robin would send 50 of the requests to the bad Pod.
+	resets := "-H 'X-Reset-On: " + bad + "'"
+	if failed := requests - strings.Count(post(resets), "status 200"); failed == 0 || failed > 20 {
+		l.t.Errorf("%d of %d requests failed, want 1 to 20", failed, requests)
+	}
+	l.soon("explain names the Pod", func() error {
+		post(resets)
+		text := l.on(client, l.variables+"kubectl fairlead explain ingress catalog --context $TENANT || true")
+		return contains("the output of explain", text, "has ejected the Pod "+bad)
+	})
 }
 
 func (l *tunnelLab) expectPodAddresses(heading string) {
