@@ -320,6 +320,13 @@ long:
   packages: [test/real/cluster]
   tests: PowerCut
   covers: [examples/power-cut, docs/guides/power-cut.md, internal/proxy/checkpoint]
+- name: restore
+  about: Backing up and restoring the hub's etcd, by the production checklist
+  estimatedMinutes: 6
+  needs: [cluster-images, etcd, pgrep]
+  packages: [test/real/cluster]
+  tests: RestoreHubFromSnapshot
+  covers: [docs/guides/production.md, internal/manager/recovery]
 - name: oldest
   about: The oldest supported Kubernetes, Helm and Gateway API
   sharesMachine: true
@@ -327,6 +334,13 @@ long:
   packages: [test/integration/schema, test/real/cluster]
   tests: OldestVersions
   covers: [charts, config/crd, config/rbac, internal/kube/minversion, hack/thirdparty/oldest.sh]
+- name: newest
+  about: The README's installation and Kubernetes' LoadBalancer tests, with the newest Kubernetes and containerd
+  estimatedMinutes: 20
+  needs: [newest, services-suite, dnsmasq, curl, jq]
+  packages: [test/real/cluster]
+  tests: NewestVersions
+  covers: [README.md, charts, config/crd, config/rbac, hack/thirdparty/kubernetes, hack/thirdparty/containerd]
 - name: release
   about: Publishing a release to a local registry, and installing it
   estimatedMinutes: 20

@@ -143,7 +143,8 @@ version = 2
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "test.invalid/pause:1"
 restrict_oom_score_adj = true # lowering it needs CAP_SYS_RESOURCE
-cni.bin_dir = "/usr/lib/cni"
+cni.bin_dir = "/usr/lib/cni" # for containerd 1
+cni.bin_dirs = ["/usr/lib/cni"]
 registry.config_path = "/etc/containerd/certs.d"
 END
   # This is all that kubeadm needs of systemd.

@@ -47,7 +47,7 @@ func TestUpstreamLoadBalancers(t *testing.T) {
 	if err != nil {
 		t.Fatalf("FAIRLEAD_SERVICES_RUN: %v", err)
 	}
-	if err := errors.Join(os.RemoveAll(upstreamReport), os.RemoveAll(upstreamLogs), os.MkdirAll(upstreamLogs, 0o755)); err != nil {
+	if err := os.RemoveAll(upstreamReport); err != nil {
 		t.Fatal(err)
 	}
 
@@ -66,6 +66,15 @@ func TestUpstreamLoadBalancers(t *testing.T) {
 	}
 
 	hub, tenant := setupWith(t, clusters)
+	passed := passUpstreamSpecs(hub, tenant, specs)
+	if len(passed) == upstreamSpecCount {
+		writeUpstreamReport(t, plugin, passed)
+	}
+}
+
+// passUpstreamSpecs runs the specs against the tenant, and returns their results. It ends the test unless all pass.
+func passUpstreamSpecs(hub, tenant env, specs []upstreamSpec) []upstreamSpec {
+	t := tenant.t
 	tenant.loadUpstreamImages()
 	tenant.serveClusterDNS()
 	tenant.useRemoteClientAddress(slices.Concat(hub.Nodes, tenant.Nodes))
@@ -77,9 +86,7 @@ func TestUpstreamLoadBalancers(t *testing.T) {
 		}
 		t.Fatalf("%d of %d specs passed; their logs are in %s", len(passed), len(specs), upstreamLogs)
 	}
-	if len(passed) == upstreamSpecCount {
-		writeUpstreamReport(t, plugin, passed)
-	}
+	return passed
 }
 
 // installWithCiliumTenant gives the tenant's nodes no IPv6 addresses. The suite would connect to them from
@@ -157,9 +164,13 @@ func runUpstreamSuite(ctx context.Context, base string, flags ...string) ([]upst
 	return specs, runErr
 }
 
-// listUpstreamSpecs returns the LoadBalancer specs, the longest first.
+// listUpstreamSpecs returns the LoadBalancer specs, the longest first. It removes the logs of an earlier run.
 func listUpstreamSpecs(t *testing.T) []upstreamSpec {
 	t.Helper()
+	if err := errors.Join(os.RemoveAll(upstreamLogs), os.MkdirAll(upstreamLogs, 0o755)); err != nil {
+		t.Fatal(err)
+	}
+
 	base := filepath.Join(upstreamLogs, "list")
 	all, err := runUpstreamSuite(t.Context(), base, "-ginkgo.dry-run")
 	if err != nil {
