@@ -48,6 +48,7 @@ random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"pass
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
 replace: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"passed","date":"2027-01-09T06:59:51Z","seconds":265}
 replace-faults: {"commit":"32b384c3d0d9553eabb4ae87c09e8ab772aad459","result":"passed","date":"2027-01-09T10:57:47Z","seconds":385,"lastFailure":"2027-01-09T09:50:24Z"}
+restore: {"commit":"1af6e10d34019580391d4b132cf407f5e27ffef6","result":"passed","date":"2027-01-09T13:40:56Z","seconds":148}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:45:06Z","seconds":112}
 services: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:40:49Z","seconds":844}

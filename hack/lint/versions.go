@@ -20,7 +20,6 @@ var sharedDependencies = map[string][]string{
 	"hack/thirdparty/conformance/go.mod": nil,
 	"test/framework/kube/go.mod":         nil,
 	"hack/thirdparty/addons/go.mod":      nil,
-	"hack/thirdparty/services/go.mod":    nil,
 	"hack/thirdparty/metallb/go.mod":     baseDependencies,
 	"hack/thirdparty/kine/go.mod":        baseDependencies,
 	"hack/thirdparty/capi/go.mod":        baseDependencies,

@@ -28,7 +28,7 @@ const (
 	upstreamReport = upstreamDir + "/report.txt"
 
 	// upstreamSpecCount is the number of specs with the label Feature:LoadBalancer.
-	upstreamSpecCount = 17
+	upstreamSpecCount = 18
 	// upstreamProcesses is the number of specs that run at once. With five, the short specs finish
 	// while the two rolling updates wait.
 	upstreamProcesses = 5
