@@ -37,6 +37,7 @@ kernel: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","
 kine: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:44:34Z","seconds":80}
 limits: {"commit":"0b983564ff771863369163742ded49f0056c0c8c","result":"passed","date":"2027-01-05T05:15:02Z","seconds":161}
 neighbors: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:46Z","seconds":326}
+newest: {"commit":"c15ee6d3fa6c23696fb292edf5862bef5f758678","result":"passed","date":"2027-01-09T14:02:31Z","seconds":819}
 next-version: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:31:38Z","seconds":181,"lastFailure":"2027-01-05T06:46:25Z"}
 node-lifecycle: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:56:53Z","seconds":210}
 oldest: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:21:19Z","seconds":343}
