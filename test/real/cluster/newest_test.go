@@ -37,7 +37,7 @@ func TestNewestVersions(t *testing.T) {
 
 	g := gettingStarted(hub, tenant)
 	g.variables += "PATH=$PWD/" + newestRelease + "/bin:$PATH\n"
-	followReadme(g, tenant)
+	followReadme(g, tenant, usePreloadedImage)
 
 	specs := listUpstreamSpecs(t)
 	kubetest.Must(t, installIn([2]*cluster.Cluster{hub.Cluster, tenant.Cluster}))

@@ -11,19 +11,21 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
+// usePreloadedImage selects the image that "make dist" has built before the test, and that the nodes already have.
+const usePreloadedImage = "IMAGE=fairlead:latest"
+
 // followReadme runs the commands of the README's section "Install" with the hub and the variables of g, and then
-// removes Fairlead. It needs empty clusters.
-func followReadme(g guide, tenant env) {
+// removes Fairlead. It needs empty clusters. setImage replaces the command that builds and pushes the image.
+func followReadme(g guide, tenant env, setImage string) {
 	hub, t := g.env, g.t
 	readme, err := os.ReadFile("README.md")
 	kubetest.Must(t, err)
 
-	// The nodes cannot pull images. They have the one that "make dist" built before the test, as fairlead:latest.
 	build := regexp.MustCompile(`(?m)^make dist IMAGE=\$IMAGE PUSH=true$`)
 	if !build.Match(readme) {
 		t.Fatal(`the README does not build with "make dist"`)
 	}
-	g.text = build.ReplaceAllLiteralString(string(readme), "IMAGE=fairlead:latest")
+	g.text = build.ReplaceAllLiteralString(string(readme), setImage)
 	g.sectionTimeout = 6 * time.Minute
 
 	out := g.run("Install")

@@ -53,6 +53,8 @@ func TestRelease(t *testing.T) {
 	hub, tenant := setupWith(t, server.createClusters)
 	start = gettingStarted(hub, tenant)
 	start.variables += "unset IMAGE\n" + variables
+	followReadme(start, tenant, "IMAGE=$(grep /fairlead: images.txt)")
+
 	installCommand := regexp.MustCompile(`(?m)^helm install fairlead oci://.*`).FindString(start.text)
 	if installCommand == "" {
 		t.Fatal("the guide does not install the chart from a registry")
