@@ -237,9 +237,8 @@ func TestOrderOfCreationMattersOnlyForRivals(t *testing.T) {
 		for name, path := range map[string]string{"first": "/", "second": c.secondPath} {
 			route := &v1alpha1.Route{Annotations: map[string]string{v1alpha1.AnnotationOrigin: "Ingress/shop/" + name}}
 			route.Spec.Precedence = name
-			route.Spec.VirtualHosts = []v1alpha1.VirtualHost{
-				{Hostnames: []string{"c.example.com"}, Rules: []v1alpha1.RouteRule{{Path: &v1alpha1.PathMatch{Value: path}}}},
-			}
+			rules := []v1alpha1.RouteRule{{Path: &v1alpha1.PathMatch{Value: path}, Backend: "web"}, {LastResort: true, Backend: "default"}}
+			route.Spec.VirtualHosts = []v1alpha1.VirtualHost{{Hostnames: []string{"c.example.com"}, Rules: rules}}
 			compared.hub.add(route)
 		}
 		expectFinding(t, compared, c.want)

@@ -83,21 +83,28 @@ func (in *inventory) precedenceOf(r ref) string {
 // competesWith reports whether the order of two claims for a host matters.
 func (a hostClaim) competesWith(b hostClaim) bool {
 	for i := range a.host.Rules {
-		isRival := func(rule v1alpha1.RouteRule) bool { return matchSameRequests(&a.host.Rules[i], &rule) }
+		isRival := func(rule v1alpha1.RouteRule) bool { return areRivals(&a.host.Rules[i], &rule) }
 		if slices.ContainsFunc(b.host.Rules, isRival) {
 			return true
 		}
 	}
 
 	havePassthrough := len(a.host.Passthrough) > 0 || len(b.host.Passthrough) > 0
-	haveOtherCertificates := a.host.Certificate != "" && b.host.Certificate != "" && a.host.Certificate != b.host.Certificate
+	haveOtherCertificates := a.host.Certificate != "" && b.host.Certificate != "" && a.host.Certificate != b.host.Certificate &&
+		a.host.CertificateIsFallback == b.host.CertificateIsFallback
 	return havePassthrough || haveOtherCertificates ||
 		areSetAndDiffer(a.route.Spec.ClientAuth, b.route.Spec.ClientAuth) || areSetAndDiffer(a.route.Spec.TLS, b.route.Spec.TLS)
 }
 
-// matchSameRequests is false for a canary and its main rule, whose order does not matter.
-func matchSameRequests(a, b *v1alpha1.RouteRule) bool {
+// areRivals reports whether two rules match the same requests, and may answer them differently. A canary is no rival of
+// its main rule.
+func areRivals(a, b *v1alpha1.RouteRule) bool {
 	equal := equality.Semantic.DeepEqual
+	// Each Ingress of a class repeats the class's default backend. Other backend names mean something only in their Route.
+	forwards := a.Backend != "" || len(a.Split) > 0
+	if a.LastResort || b.LastResort || equal(a, b) && !forwards {
+		return false
+	}
 	return a.Canary == b.Canary && a.Method == b.Method &&
 		equal(a.Path, b.Path) && equal(a.Headers, b.Headers) && equal(a.QueryParams, b.QueryParams)
 }
