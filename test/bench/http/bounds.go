@@ -7,7 +7,7 @@ import "fairlead.dev/fairlead/test/bench/report"
 
 // Requests per second, relative to Envoy configured by hand.
 var (
-	sameFeaturesBounds = report.AtLeast(0.95, 0.77)          // 0.83 (0.78 to 0.91); instructionBounds is the tighter guard
+	sameFeaturesBounds = report.AtLeast(0.95, 0.86)          // 0.92 (0.88 to 0.95)
 	checksBounds       = report.AtLeast(0.95, 0.79)          // 0.83 (0.78 to 0.92)
 	envoyRateBounds    = report.AtLeast(report.NoGoal, 0.77) // 0.83 (0.72 to 0.90)
 	builtinRateBounds  = report.AtLeast(report.NoGoal, 0.72) // 0.93 (0.77 to 1.15)
@@ -16,8 +16,8 @@ var (
 
 // HTTPS requests per CPU second of Envoy and the proxy, relative to Envoy configured by hand without any checks.
 var sharedTLSRateBounds = map[protocol]report.Bounds{
-	http1: report.AtLeast(report.NoGoal, 0.68), // 0.76 (0.72 to 0.83)
-	http2: report.AtLeast(report.NoGoal, 0.56), // 0.66 (0.58 to 0.75)
+	http1: report.AtLeast(report.NoGoal, 0.7),  // 0.86 (0.79 to 0.90)
+	http2: report.AtLeast(report.NoGoal, 0.56), // 0.66 (0.58 to 0.75) and 0.69 (0.63 to 0.86)
 }
 
 // A route with a feature, relative to one without it.
@@ -33,7 +33,7 @@ var (
 var (
 	plainRateBounds          = report.AtLeast(1.05, 0.97) // 1.06 (0.99 to 1.11) and 1.06 (1.02 to 1.10)
 	authenticationRateBounds = report.AtLeast(1.25, 1.15) // 1.26 (1.23 to 1.30) to 1.32 (1.26 to 1.36)
-	limitedRateBounds        = report.AtLeast(1.25, 1.03) // 1.13 (1.06 to 1.18) and 1.14 (1.09 to 1.17)
+	limitedRateBounds        = report.AtLeast(1.25, 1.1)  // 1.11 (1.02 to 1.15) to 1.17 (1.11 to 1.24)
 	idleBounds               = report.AtMost(0.25, 0.3)   // 0.16 (0.15 to 0.20)
 )
 
@@ -82,9 +82,10 @@ var (
 	envoyHTTPSMemoryBounds   = report.AtMost(450, 450)             // 415 MiB
 	envoyChangedMemoryBounds = report.AtMost(450, 800)             // 726 MiB
 	envoyNoisyMemoryBounds   = report.AtMost(envoyMemory>>20, 115) // 102 and 103 MiB
-	// The resident memory is about twice the live heap, plus the executable. It depends on when the last collection ran.
-	proxyMemoryBounds   = report.AtMost(300, 285)             // 250 MB, with a peak of 258
-	proxyHeapBounds     = report.AtMost(report.NoGoal, 18)    // 16.2 kB for each host
+	// The live heap has 85 MB, and Go lets it double between collections. With the executable, a reading can therefore
+	// lie between about 200 and 260 MB. The limit on the heap is the precise one.
+	proxyMemoryBounds   = report.AtMost(300, 285)             // 250 and 260 MB
+	proxyHeapBounds     = report.AtMost(report.NoGoal, 18)    // 16.2 and 16.9 kB for each host
 	metricsMemoryBounds = report.AtMost(20, 9).AllowingZero() // 5.3 and 8.1 kB; the difference of two heaps
 )
 
