@@ -30,7 +30,7 @@ haproxy: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed",
 http: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:41:15Z","seconds":114}
 http-neighbors: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:39:21Z","seconds":256}
 ingress: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:22:00Z","seconds":275}
-install: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:17:24Z","seconds":935}
+install: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:06:46Z","seconds":742}
 integration: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:27:19Z","seconds":36}
 ipv6: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:29:51Z","seconds":77}
 kernel: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:23:30Z","seconds":1126}
@@ -47,7 +47,7 @@ race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"pass
 race-unit: {"commit":"98a3e38ac6ba918813268200125fb0ef6f4c018e","result":"passed","date":"2027-01-09T09:30:56Z","seconds":1684,"lastFailure":"2027-01-09T07:19:41Z"}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
-replace: {"commit":"8f7f681e50bc363f95b06bc36eb48912281f6b4c","result":"passed","date":"2027-01-09T06:59:51Z","seconds":265}
+replace: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:10:40Z","seconds":231}
 replace-faults: {"commit":"32b384c3d0d9553eabb4ae87c09e8ab772aad459","result":"passed","date":"2027-01-09T10:57:47Z","seconds":385,"lastFailure":"2027-01-09T09:50:24Z"}
 restore: {"commit":"1af6e10d34019580391d4b132cf407f5e27ffef6","result":"passed","date":"2027-01-09T13:40:56Z","seconds":148}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
@@ -59,5 +59,5 @@ soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","da
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
-upgrade: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T10:06:23Z","seconds":624,"lastFailure":"2027-01-09T01:12:40Z"}
+upgrade: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:17:05Z","seconds":383,"lastFailure":"2027-01-09T01:12:40Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
