@@ -48,7 +48,7 @@ race-unit: {"commit":"98a3e38ac6ba918813268200125fb0ef6f4c018e","result":"passed
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:07:59Z","seconds":400}
 replace: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:10:40Z","seconds":231}
-replace-faults: {"commit":"32b384c3d0d9553eabb4ae87c09e8ab772aad459","result":"passed","date":"2027-01-09T10:57:47Z","seconds":385,"lastFailure":"2027-01-09T09:50:24Z"}
+replace-faults: {"commit":"f70e0cfcbbc507865b3edb0eb53c100fed33785d","result":"passed","date":"2027-01-09T15:26:15Z","seconds":499,"lastFailure":"2027-01-09T09:50:24Z"}
 restore: {"commit":"1af6e10d34019580391d4b132cf407f5e27ffef6","result":"passed","date":"2027-01-09T13:40:56Z","seconds":148}
 rollback: {"commit":"f02af0c55917f76887dcf02ce16c9f1fe49013e2","result":"passed","date":"2027-01-05T06:42:04Z","seconds":265}
 schema: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:45:06Z","seconds":112}
@@ -57,7 +57,7 @@ simulation: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passe
 slow-api: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:55:56Z","seconds":782}
 soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
-tunnel-clusters: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:15:36Z","seconds":316}
+tunnel-clusters: {"commit":"f70e0cfcbbc507865b3edb0eb53c100fed33785d","result":"failed","date":"2027-01-09T15:23:14Z","seconds":317,"lastFailure":"2027-01-09T15:23:14Z"}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
 upgrade: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:17:05Z","seconds":383,"lastFailure":"2027-01-09T01:12:40Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
