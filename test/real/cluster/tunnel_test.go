@@ -248,10 +248,16 @@ func (l *tunnelLab) checkEjection() {
 
 	const requests = 300
 	post := func(flags string) string {
-		const curl = `curl -s -m 5 -X POST -w 'status %%{http_code}\n' -H 'Host: catalog.apps.example.com' %s 'http://%s/?[1-%d]' || true`
+		const curl = `curl -s -m 5 --rate 100/s -X POST -w 'status %%{http_code}\n' -H 'Host: catalog.apps.example.com' \
+			%s 'http://%s/?[1-%d]' || true`
 		return l.on(client, fmt.Sprintf(curl, flags, address, requests))
 	}
 	l.soon("the Pod gets requests", func() error { return contains("the responses", post(""), bad) })
+
+	// This control also lets a second pass. For that long after a change of the Pods, Envoy holds back an ejection.
+	if served := strings.Count(post(""), "status 200"); served != requests {
+		l.t.Fatalf("%d of %d requests succeeded without the fault", served, requests)
+	}
 
 	// Round robin would send 50 of the requests to the bad Pod.
 	resets := "-H 'X-Reset-On: " + bad + "'"
