@@ -57,7 +57,7 @@ simulation: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passe
 slow-api: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:55:56Z","seconds":782}
 soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
-tunnel-clusters: {"commit":"f70e0cfcbbc507865b3edb0eb53c100fed33785d","result":"failed","date":"2027-01-09T15:23:14Z","seconds":317,"lastFailure":"2027-01-09T15:23:14Z"}
+tunnel-clusters: {"commit":"a66aaeec5ec6e57f3e0b631d41bfcc8e9f664a67","result":"passed","date":"2027-01-09T15:32:28Z","seconds":304,"lastFailure":"2027-01-09T15:23:14Z"}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
 upgrade: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:17:05Z","seconds":383,"lastFailure":"2027-01-09T01:12:40Z"}
 vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
