@@ -39,8 +39,8 @@ const (
 	requestTimeout = 30 * time.Second
 	// hostnameTimeout replaces it for a hostname, which a cloud can publish minutes before it resolves.
 	hostnameTimeout = 4 * time.Minute
-	// refusalTimeout is how long the Service may report a problem that somebody has to fix. A new Service can have
-	// one briefly, such as a lack of targets.
+	// refusalTimeout is how long the Service may report a problem that needs a change of configuration. A new Service
+	// can have one briefly, such as a lack of targets.
 	refusalTimeout = 30 * time.Second
 	// cleanupTimeout starts when the check ends, so that cleanup also follows a timeout.
 	cleanupTimeout = 3 * time.Minute

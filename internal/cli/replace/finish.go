@@ -73,7 +73,7 @@ func (c *command) noteManualSteps() {
 
 	hasRevoked := ptr.Deref(recordOf(c.hub.tenant), record{}).Account != ""
 	if !hasRevoked && (c.oldAgent != nil || !c.isFinished()) {
-		c.result.notef("The Tenant was bound by hand, so this command has not revoked the old cluster's tokens. If nobody has, "+
+		c.result.notef("The Tenant was bound by hand, so this command has not revoked the old cluster's tokens. If they are still valid, "+
 			"run kubectl fairlead token revoke tenant %s, and join the new cluster again.", c.Tenant)
 	}
 }

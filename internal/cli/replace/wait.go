@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// stallReportInterval is how long no object may move before the user is told what the command waits for.
+	// stallReportInterval is the time without progress after which the command prints the pending objects.
 	stallReportInterval = 15 * time.Second
 	// maxPollInterval limits the pause after a slow response, so that the command notices when the move has ended.
 	maxPollInterval = 2 * time.Second
