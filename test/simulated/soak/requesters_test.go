@@ -202,7 +202,8 @@ func (w *world) findReportLocked(x *requester, loadBalancers []clusterv1.LoadBal
 		r.isApplied = isApplied(route.Status.Conditions, route.Generation)
 		r.isCurrent = strings.Contains(string(spec), `"basicAuth"`) == w.isRestricted
 		if x.name == "rotated" {
-			r.isCurrent = strings.Contains(string(spec), fmt.Sprintf(`"credentialsVersion":%q`, w.passwordVersion))
+			// The cluster's ID follows the resource version.
+			r.isCurrent = strings.Contains(string(spec), fmt.Sprintf(`"credentialsVersion":"%s@`, w.passwordVersion))
 		}
 	}
 
