@@ -1,6 +1,6 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 agent-neighbors: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:03:55Z","seconds":61}
-announce: {"commit":"b8a57ec9b07c6c13c104b6be900818840bdb307e","result":"passed","date":"2027-01-05T16:58:54Z","seconds":787,"lastFailure":"2027-01-05T04:47:00Z"}
+announce: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:33:10Z","seconds":702,"lastFailure":"2027-01-05T04:47:00Z"}
 api-servers: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:55:12Z","seconds":197}
 aws: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:51:04Z","seconds":297}
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
@@ -9,7 +9,7 @@ capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","da
 capi: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:02:53Z","seconds":1448}
 capi-endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:57:29Z","seconds":1114}
 cgroup-v2: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:53:20Z","seconds":464}
-cilium: {"commit":"400e983116456a258e9fd15154e8395edebccd2c","result":"passed","date":"2027-01-05T08:28:36Z","seconds":1036,"lastFailure":"2027-01-05T06:37:34Z"}
+cilium: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:21:16Z","seconds":1007,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:56:08Z","seconds":601}
 cluster: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:32Z","seconds":418}
 cold-start: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:33:14Z","seconds":378}
@@ -23,7 +23,7 @@ differential: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"pas
 dns: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:26:42Z","seconds":44}
 endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
 envoy-upgrade: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:36:49Z","seconds":424}
-faults: {"commit":"c87a35a5aa3fdb34542de98f5a6ccee172072668","result":"passed","date":"2027-01-05T19:12:41Z","seconds":1555}
+faults: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"failed","date":"2027-01-09T17:51:16Z","seconds":1084,"lastFailure":"2027-01-09T17:51:16Z"}
 gateway-versions: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:52:58Z","seconds":153,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:18:15Z","seconds":344}
 haproxy: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:37Z","seconds":83}
@@ -56,7 +56,7 @@ schema: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","
 services: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T21:40:49Z","seconds":844}
 simulation: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:42:51Z","seconds":95}
 slow-api: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:55:56Z","seconds":782}
-soak: {"commit":"a5d79ece700739ec963bf745a93531b58f33c447","result":"passed","date":"2027-01-05T19:54:14Z","seconds":1441,"lastFailure":"2027-01-05T18:35:14Z"}
+soak: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T18:14:18Z","seconds":1380,"lastFailure":"2027-01-05T18:35:14Z"}
 tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
 tunnel-clusters: {"commit":"a66aaeec5ec6e57f3e0b631d41bfcc8e9f664a67","result":"passed","date":"2027-01-09T15:32:28Z","seconds":304,"lastFailure":"2027-01-09T15:23:14Z"}
 tunnel-conformance: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:24:58Z","seconds":251}
