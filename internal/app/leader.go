@@ -37,7 +37,33 @@ func leaderLock(cfg *rest.Config, name string, election LeaderElection, watches 
 		Client:     annotatingClient{c, watches},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
 	}
-	return timeoutLock{Interface: lock, timeout: max(election.RenewDeadline/2, minLeaseRequestTimeout)}, nil
+	timeout := max(election.RenewDeadline/2, minLeaseRequestTimeout)
+	return holderOnlyRelease{timeoutLock{Interface: lock, timeout: timeout}}, nil
+}
+
+// holderOnlyRelease refuses to release a Lease that another replica holds.
+//
+// After a failed renewal, the elector of client-go 0.37 releases the Lease if this replica was the last holder that it
+// saw. A replica that was paused or disconnected would thus end its successor's term, and could start to lead
+// while the successor still writes.
+type holderOnlyRelease struct {
+	resourcelock.Interface
+}
+
+func (l holderOnlyRelease) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	if record.HolderIdentity != "" {
+		return l.Interface.Update(ctx, record)
+	}
+
+	// The update uses the resource version of this read, so it fails if the holder changes in between.
+	current, _, err := l.Get(ctx)
+	if err != nil {
+		return err
+	}
+	if current.HolderIdentity != l.Identity() {
+		return fmt.Errorf("this replica no longer holds the Lease; its holder is %q", current.HolderIdentity)
+	}
+	return l.Interface.Update(ctx, record)
 }
 
 // timeoutLock keeps one hung request from blocking a candidate, or from using up the leader's whole

@@ -12,6 +12,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
@@ -76,5 +77,49 @@ func TestLeaderLeaseListsFailingWatches(t *testing.T) {
 		if err := lock.Update(t.Context(), record); err != nil || metav1.HasAnnotation(stored.lease.ObjectMeta, watchhealth.Annotation) {
 			t.Errorf("got %v and error %v after the failures ended", stored.lease.Annotations, err)
 		}
+	})
+}
+
+func TestStoppingLeaderReleasesOnlyItsOwnLease(t *testing.T) {
+	tests := []struct {
+		name, holder, wantHolder string
+	}{
+		{name: "it still holds the Lease", holder: "old", wantHolder: ""},
+		{name: "another replica took over unnoticed", holder: "successor", wantHolder: "successor"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				stored := &fakeLeases{lease: &coordinationv1.Lease{}}
+				lock := &resourcelock.LeaseLock{Client: stored, LockConfig: resourcelock.ResourceLockConfig{Identity: "old"}}
+				ctx, stop := context.WithCancel(t.Context())
+				go runElector(ctx, holderOnlyRelease{lock})
+				synctest.Wait()
+
+				stored.lease.Spec.HolderIdentity = &tt.holder
+				stop()
+				synctest.Wait()
+
+				if got := *stored.lease.Spec.HolderIdentity; got != tt.wantHolder {
+					t.Errorf("the holder is %q, want %q", got, tt.wantHolder)
+				}
+			})
+		})
+	}
+}
+
+// runElector runs client-go's elector with the default settings until ctx ends.
+func runElector(ctx context.Context, lock resourcelock.Interface) {
+	election := DefaultLeaderElection()
+	leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
+		Lock:            lock,
+		LeaseDuration:   election.LeaseDuration,
+		RenewDeadline:   election.RenewDeadline,
+		RetryPeriod:     election.RetryPeriod,
+		ReleaseOnCancel: true,
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: func(context.Context) {},
+			OnStoppedLeading: func() {},
+		},
 	})
 }

@@ -37,7 +37,8 @@ func main() {
 // Network and Classic Load Balancers, and the one for DNS records in Route 53.
 func run(ctx context.Context) error {
 	var c elb.Config
-	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}
+	// LeaderElectionReleaseOnCancel stays off. With it, a replica that missed its renewal can release its successor's Lease.
+	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws"}
 	o.LeaderElectionNamespace = systemNamespace
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")

@@ -40,7 +40,8 @@ func main() {
 }
 
 func controllerCommand(certDir *string) *cobra.Command {
-	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy", LeaderElectionReleaseOnCancel: true}
+	// LeaderElectionReleaseOnCancel stays off. With it, a replica that missed its renewal can release its successor's Lease.
+	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-haproxy"}
 	o.LeaderElectionNamespace = systemNamespace
 	o.LeaseDuration, o.RenewDeadline = new(30*time.Second), new(25*time.Second) // A missed renewal ends the process.
 	var resync time.Duration
