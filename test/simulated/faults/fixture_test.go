@@ -79,13 +79,13 @@ func (w *fixture) run(t *testing.T, scenarios []scenario) {
 		w.inconclusive = true
 		for try := 1; w.inconclusive; try++ {
 			w.inconclusive = false
-			reassignments := t.Run(s.name, func(t *testing.T) {
+			passed := t.Run(s.name, func(t *testing.T) {
 				s.run(t, w)
 				if crashes := w.TakeCrashes(); !s.expectsCrashes && len(crashes) > 0 {
 					t.Errorf("unexpected crashes: %s", strings.Join(crashes, "; "))
 				}
 			})
-			if !reassignments {
+			if !passed {
 				t.Fatalf("%s failed; not running the remaining scenarios, which share its fleet", s.name)
 			}
 			if w.inconclusive && (s.once || try == maxAttempts) {
