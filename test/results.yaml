@@ -2,7 +2,7 @@
 agent-neighbors: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:03:55Z","seconds":61}
 announce: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:33:10Z","seconds":702,"lastFailure":"2027-01-05T04:47:00Z"}
 api-servers: {"commit":"c3fc4bb53504ecfd496201bfc6e79c2cafc7122a","result":"passed","date":"2027-01-08T13:55:12Z","seconds":197}
-aws: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:51:04Z","seconds":297}
+aws: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:42:00Z","seconds":263}
 bootstrap: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:32:28Z","seconds":414}
 bootstrap-clouds: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:29:01Z","seconds":28}
 capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
@@ -23,10 +23,10 @@ differential: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"pas
 dns: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:26:42Z","seconds":44}
 endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
 envoy-upgrade: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:36:49Z","seconds":424}
-faults: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"failed","date":"2027-01-09T17:51:16Z","seconds":1084,"lastFailure":"2027-01-09T17:51:16Z"}
+faults: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:37:27Z","seconds":1238,"lastFailure":"2027-01-09T17:51:16Z"}
 gateway-versions: {"commit":"c705db54a741cce4d6fafb288ddbf1eda13d26c3","result":"passed","date":"2027-01-09T09:52:58Z","seconds":153,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:18:15Z","seconds":344}
-haproxy: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:37Z","seconds":83}
+haproxy: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:39:18Z","seconds":101}
 http: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:41:15Z","seconds":114}
 http-neighbors: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:39:21Z","seconds":256}
 ingress: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:22:00Z","seconds":275}
