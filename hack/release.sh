@@ -48,7 +48,7 @@ release_notes() {
 }
 
 prepare() {
-  make -s release-tools components VERSION="$VERSION"
+  make -s release-tools components gateway-api VERSION="$VERSION"
   export PATH=$PWD/bin/tools:$PATH GORELEASER_CURRENT_TAG=$VERSION DOWNLOAD_URL=${DOWNLOAD_URL:-file://$PWD/$out}
   if [[ ${SIGN:-keyless} != keyless ]]; then
     # Keep private releases out of Sigstore's public log.
@@ -136,7 +136,7 @@ stage_chart() {
 # The bundle has the repository's layout, so that the commands of the guides work in both.
 write_manifests() {
   local name file
-  cp -RL --parents LICENSE config examples providers/*/config providers/aws/iam-policy.json $bundle
+  cp -RL --parents LICENSE config examples providers/*/config providers/aws/iam-policy.json bin/gateway-api $bundle
   find $bundle -name '*.go' -delete
   find $bundle -type d -empty -delete
   for name in "${images[@]}"; do
