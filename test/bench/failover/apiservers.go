@@ -35,24 +35,23 @@ func (b *bench) apiServers() {
 		b.results.Add(name+": longest gap of a client", "s", own.LongestGap.Seconds(), bounds, "")
 		b.results.Note(name+": longest gap with HAProxy", "s", other.LongestGap.Seconds(), fmt.Sprint("the wait ends after ", recoveryTimeout, " more"))
 	}
-	addFailures := func(name string, r lan.APIResults) {
-		b.results.AddFailures(name+": failed reads", r.FailedReads, r.Reads, report.None(), "")
-		b.results.AddFailures(name+": failed writes", r.FailedWrites, r.Writes, writesAtResetBounds, "")
-	}
 
 	addGaps("API server's host vanishes", apiHostLostBounds, servers.Unplug)
 	addGaps("API server loses etcd", apiEtcdLostBounds, servers.BlockEtcd)
 
 	own, other := measure(func(*lan.APIEndpoint) { must(servers.ShutDown(b.ctx)) })
-	addFailures("API server shuts down", own)
-	b.results.Note("API server shuts down: failed requests with HAProxy", "", float64(other.FailedReads+other.FailedWrites), "")
+	b.results.AddFailures("API server shuts down: failed requests", own.Failures(), own.Reads+own.Writes, report.None(), "")
+	b.results.Note("API server shuts down: failed requests with HAProxy", "", float64(other.Failures()), "")
 
 	own, other = measure(func(e *lan.APIEndpoint) {
 		must(e.DrainFirst(b.ctx))
 		time.Sleep(75 * time.Second)
 		servers.Unplug()
 	})
-	addFailures("rollout replaces an API server", own)
+	const rollout = "rollout replaces an API server: "
+	b.results.AddFailures(rollout+"reads reset during the response", own.InterruptedReads, own.Reads, inFlightBounds, "")
+	b.results.AddFailures(rollout+"other failed reads", own.FailedReads-own.InterruptedReads, own.Reads, report.None(), "")
+	b.results.AddFailures(rollout+"failed writes", own.FailedWrites, own.Writes, inFlightBounds, "")
 	b.results.AddFailures("control: API server removed without a drain, with HAProxy: failed reads", other.FailedReads, other.Reads, report.Control(1), "")
 }
 

@@ -57,8 +57,8 @@ var (
 	// The longest gap of a connected client in seconds, if its API server's host vanishes, or the server loses etcd.
 	apiHostLostBounds = report.AtMost(15, 12) // 8.2 and 8.7
 	apiEtcdLostBounds = report.AtMost(85, 80) // 73.7
-	// Each writer can have one request in flight when its connection is reset.
-	writesAtResetBounds = report.AtMost(lan.APIWriters, lan.APIWriters).AllowingZero().AtEverySize()
+	// Each client can have one write and one read in flight when its connection is reset.
+	inFlightBounds = report.AtMost(lan.APIWriters, lan.APIWriters).AllowingZero().AtEverySize()
 	// The seconds from the start of two proxies without the hub until an address answers.
 	coldStartBounds = report.AtMost(30, 15) // 11.2
 )

@@ -2,10 +2,13 @@ package lan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
 	"sync"
+	"syscall"
 	"time"
 
 	"fairlead.dev/fairlead/internal/util/backoff"
@@ -43,10 +46,39 @@ type APIClients struct {
 // APIResults counts the requests of APIClients.
 type APIResults struct {
 	Reads, FailedReads, Writes, FailedWrites int
+	// InterruptedReads counts those of the failed reads whose connection was reset after the response had begun.
+	// client-go repeats a read only if the reset comes before the response's headers.
+	InterruptedReads int
 	// LongestGap is the longest time in which one client's reads or writes did not succeed, or its watch got no event.
 	LongestGap time.Duration
 	// LastError may be nil.
 	LastError error
+}
+
+// Failures returns the number of failed reads and writes.
+func (r APIResults) Failures() int { return r.FailedReads + r.FailedWrites }
+
+func (r *APIResults) addRead(err error) {
+	r.Reads++
+	if err == nil {
+		return
+	}
+	r.FailedReads++
+	r.LastError = err
+
+	// The HTTP client wraps every error that precedes the response in a url.Error.
+	_, beforeResponse := errors.AsType[*url.Error](err)
+	if errors.Is(err, syscall.ECONNRESET) && !beforeResponse {
+		r.InterruptedReads++
+	}
+}
+
+func (r *APIResults) addWrite(err error) {
+	r.Writes++
+	if err != nil {
+		r.FailedWrites++
+		r.LastError = err
+	}
 }
 
 // newClient returns a client with its own connection from a host to an endpoint.
@@ -101,8 +133,8 @@ func (s *APIServers) Connect(ctx context.Context, endpoint netip.AddrPort) (*API
 			continue
 		}
 		read := func(ctx context.Context) error { return readConfigMap(ctx, api, name) }
-		tasks.Go(c.repeat(running, apiReadInterval, read, &c.results.Reads, &c.results.FailedReads))
-		tasks.Go(c.repeat(running, apiWriteInterval, write, &c.results.Writes, &c.results.FailedWrites))
+		tasks.Go(c.repeat(running, apiReadInterval, read, c.results.addRead))
+		tasks.Go(c.repeat(running, apiWriteInterval, write, c.results.addWrite))
 	}
 	return c, nil
 }
@@ -152,8 +184,8 @@ func (c *APIClients) addActivity() (succeed func()) {
 	}
 }
 
-// repeat returns a function that sends one request at a time until ctx ends. c.mu guards sent and failed.
-func (c *APIClients) repeat(ctx context.Context, interval time.Duration, request func(context.Context) error, sent, failed *int) func() {
+// repeat returns a function that sends one request at a time until ctx ends. It holds c.mu while it calls record.
+func (c *APIClients) repeat(ctx context.Context, interval time.Duration, request func(context.Context) error, record func(error)) func() {
 	succeed := c.addActivity()
 	return func() {
 		for backoff.Sleep(ctx, interval) {
@@ -166,11 +198,7 @@ func (c *APIClients) repeat(ctx context.Context, interval time.Duration, request
 			}
 
 			c.mu.Lock()
-			*sent++
-			if err != nil {
-				*failed++
-				c.results.LastError = err
-			}
+			record(err)
 			c.mu.Unlock()
 		}
 	}

@@ -54,26 +54,45 @@ func TestClientsLeaveFailedAPIServer(t *testing.T) {
 		})
 	}
 
-	expectNoFailedRead := func(e env, endpoint *lan.APIEndpoint, maxFailedWrites int) {
+	awaitResults := func(e env, endpoint *lan.APIEndpoint) lan.APIResults {
 		e.must(endpoint.AwaitReads(e.ctx, minReads))
-		recovered := endpoint.AwaitRecovery(e.ctx, reaction)
+		if !endpoint.AwaitRecovery(e.ctx, reaction) {
+			e.t.Errorf("some clients do not work after %s", reaction)
+		}
 		got := endpoint.Results()
 		e.t.Logf("%+v", got)
-		if !recovered || got.FailedReads > 0 || got.FailedWrites > maxFailedWrites {
-			e.t.Errorf("want all clients to work, no failed read, and at most %d failed writes", maxFailedWrites)
-		}
+		return got
 	}
 	e.step("a rollout replaces the server", func(e env) {
+		// The proxies reset the connections within this time before or after the drain timeout.
+		const margin = 3 * time.Second
 		endpoint := expose(e, controlPlane)
 		e.must(endpoint.DrainFirst(e.ctx))
-		time.Sleep(drainTimeout + 3*time.Second)
+
+		time.Sleep(drainTimeout - margin)
+		if got := endpoint.Results(); got.Failures() > 0 {
+			e.t.Errorf("requests failed before the drain timeout: %+v", got)
+		}
+
+		// A layer 4 proxy cannot see where a response ends. The reset can therefore fail the one write, and the
+		// one read whose response has begun, that each client has in flight.
+		time.Sleep(2 * margin)
+		atReset := endpoint.Results()
+		if atReset.FailedReads > atReset.InterruptedReads || max(atReset.FailedReads, atReset.FailedWrites) > lan.APIWriters {
+			e.t.Errorf("the reset failed more requests than were in flight: %+v", atReset)
+		}
+
 		servers.Unplug()
-		expectNoFailedRead(e, endpoint, lan.APIWriters)
+		if awaitResults(e, endpoint).Failures() > atReset.Failures() {
+			e.t.Error("requests failed after the drain had ended")
+		}
 		e.must(servers.Repair(e.ctx))
 	})
 	e.step("the server shuts down", func(e env) {
 		endpoint := expose(e, "role: ControlPlane")
 		e.must(servers.ShutDown(e.ctx))
-		expectNoFailedRead(e, endpoint, 0)
+		if awaitResults(e, endpoint).Failures() > 0 {
+			e.t.Error("requests failed during a graceful shutdown")
+		}
 	})
 }
