@@ -1,7 +1,7 @@
 # The last result of each long part. "make test-long" writes this file. Do not edit it.
 agent-neighbors: {"commit":"f2c7e43128c04068f62e5d79c198d728d078884c","result":"passed","date":"2027-01-09T22:37:29Z","seconds":83}
 announce: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:33:10Z","seconds":702,"lastFailure":"2027-01-05T04:47:00Z"}
-api-servers: {"commit":"f2c7e43128c04068f62e5d79c198d728d078884c","result":"failed","date":"2027-01-09T22:39:46Z","seconds":135,"lastFailure":"2027-01-09T22:39:46Z"}
+api-servers: {"commit":"ffc9d2e1d6b7be3de7bf9c0489771d0de74b74e4","result":"passed","date":"2027-01-10T00:06:39Z","seconds":214,"lastFailure":"2027-01-09T22:39:46Z"}
 aws: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:42:00Z","seconds":263}
 bootstrap: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:30:59Z","seconds":464}
 bootstrap-clouds: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:08:41Z","seconds":63}
