@@ -19,7 +19,7 @@ dashboard: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed
 dataplane: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:51:19Z","seconds":41}
 dead-peers: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:03:05Z","seconds":153}
 demo: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:26:52Z","seconds":200}
-differential: {"commit":"d4608a50d7317351f8a6b726de8352cd3475834b","result":"passed","date":"2027-01-09T02:35:04Z","seconds":134}
+differential: {"commit":"826a1f2627c9ee095a06a75d43c417874892357d","result":"passed","date":"2027-01-10T00:13:44Z","seconds":140}
 dns: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:53:39Z","seconds":97}
 endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
 envoy-upgrade: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:36:49Z","seconds":424}
