@@ -39,7 +39,7 @@ limits: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","
 neighbors: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:38:56Z","seconds":476}
 newest: {"commit":"c15ee6d3fa6c23696fb292edf5862bef5f758678","result":"passed","date":"2027-01-09T14:02:31Z","seconds":819}
 next-version: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:43:46Z","seconds":219,"lastFailure":"2027-01-05T06:46:25Z"}
-node-lifecycle: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:56:53Z","seconds":210}
+node-lifecycle: {"commit":"090ec678c778c0bcaf486d465b3a95ee30c09bec","result":"passed","date":"2027-01-10T00:19:17Z","seconds":278}
 oldest: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:06:04Z","seconds":503}
 power-cut: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T00:58:42Z","seconds":326,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:02Z","seconds":132}
