@@ -41,7 +41,7 @@ newest: {"commit":"c15ee6d3fa6c23696fb292edf5862bef5f758678","result":"passed","
 next-version: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:43:46Z","seconds":219,"lastFailure":"2027-01-05T06:46:25Z"}
 node-lifecycle: {"commit":"090ec678c778c0bcaf486d465b3a95ee30c09bec","result":"passed","date":"2027-01-10T00:19:17Z","seconds":278}
 oldest: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:06:04Z","seconds":503}
-power-cut: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T00:58:42Z","seconds":326,"lastFailure":"2027-01-06T07:55:59Z"}
+power-cut: {"commit":"17ec42499318ea3c8d2669ca88c5456a99f496ef","result":"passed","date":"2027-01-10T00:28:22Z","seconds":194,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:02Z","seconds":132}
 race-integration: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:24:18Z","seconds":951}
 race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:28:29Z","seconds":70}
