@@ -6,7 +6,7 @@ aws: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","dat
 bootstrap: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:30:59Z","seconds":464}
 bootstrap-clouds: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:08:41Z","seconds":63}
 capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
-capi: {"commit":"bf932ebc093efa877ee6a8b2e715dd31eaa40a4d","result":"passed","date":"2027-01-09T01:02:53Z","seconds":1448}
+capi: {"commit":"e0029720d8e769c68b8649f80ca3867d5a6916cb","result":"passed","date":"2027-01-10T00:59:17Z","seconds":1578}
 capi-endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:57:29Z","seconds":1114}
 cgroup-v2: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:53:20Z","seconds":464}
 cilium: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:21:16Z","seconds":1007,"lastFailure":"2027-01-05T06:37:34Z"}
