@@ -27,10 +27,14 @@ const (
 	// The Server reports its long requests if its sockets hold more than reportSocketPercent, or if it uses
 	// more than reportPercent in total.
 	reportSocketPercent, reportPercent = 5, 50
-	// It also reports them if its heap grows by growthPercent within one round, because the first reports take a second.
+	// A heap that grows by growthPercent within one round shows a burst. It also starts the reports, because the
+	// first ones take a second.
 	growthPercent = 2
 	// bufferPercent is the total use up to which buffers may grow. The rest absorbs the growth between two rounds.
 	bufferPercent = 60
+	// burstBufferPercent replaces bufferPercent during a burst. Requests that Envoy has already accepted can then
+	// add 150 MiB before a reset takes effect, and from 75% of its limit, Envoy ends the streams of all tenants.
+	burstBufferPercent = 45
 	// minBufferPercent is available for buffers even if the configuration and the connections use more than that.
 	minBufferPercent = 8
 	// refusePercent is the total use above which the backends and tenants whose connections are reset get no new requests.
@@ -49,7 +53,7 @@ const (
 	LongRequestInterval = 500 * time.Millisecond
 	// reportDelay is the time within which a request, or its end, is normally reported.
 	reportDelay = 3 * LongRequestInterval
-	// reportTime is how long the reports continue after memory was last short.
+	// reportTime is how long the reports continue after memory was last short, and how long a burst lasts.
 	reportTime = 10 * time.Second
 )
 
@@ -134,8 +138,10 @@ type endedTransfer struct {
 type bufferLimiter struct {
 	// hostLimit is the bytes that all TCP sockets of the host may hold. On a small host, it is the lower limit.
 	hostLimit int64
-	// heapPercent is from the last round.
+	// heapPercent is from the last round, or 0 before the first one.
 	heapPercent int
+	// burstUntil is when the last burst ends.
+	burstUntil time.Time
 	// reportUntil is when the Server can stop reporting its long requests.
 	reportUntil time.Time
 	// reset holds the sockets that the proxy has recently reset, and ended their transfers.
@@ -186,7 +192,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	if b.needsReports(load, socketBytes) {
 		b.reportUntil = now.Add(reportTime)
 	}
-	b.heapPercent = load.MemoryPercent
+	b.observeHeap(load, now)
 	v.report = now.Before(b.reportUntil)
 
 	hasHiddenMemory := load.SocketBytes-visible > percentOfLimit(hiddenPercent)
@@ -204,7 +210,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	// The rest of the heap holds the configuration and the connections, which have their own limits. Its
 	// freed parts count too, because sockets cannot use them, and they return to the system only after minutes.
 	otherHeap := max(heap, load.ResidentHeap) - transferHeap
-	budget := max(percentOfLimit(bufferPercent)-max(otherHeap, 0), percentOfLimit(minBufferPercent))
+	budget := max(percentOfLimit(b.ceilingPercent(now))-max(otherHeap, 0), percentOfLimit(minBufferPercent))
 
 	v.ended = heaviestTransfers(transfers, min(budget, b.hostBudget()))
 	for _, t := range v.ended {
@@ -265,8 +271,29 @@ func (b *bufferLimiter) recordReset(v *bufferDecision, t *transfer, now time.Tim
 
 // skipRound replaces decide in a round that does not list the sockets.
 func (b *bufferLimiter) skipRound(load Load, now time.Time) {
-	b.heapPercent = load.MemoryPercent
+	b.observeHeap(load, now)
 	b.bodies.observe(load.heapBytes(), now)
+}
+
+// observeHeap records the heap's size for the next round, and whether its growth shows a burst.
+func (b *bufferLimiter) observeHeap(load Load, now time.Time) {
+	// A proxy that has just started must not take the whole heap of a running Server for growth.
+	if b.heapPercent > 0 && b.isHeapGrowing(load) {
+		b.burstUntil = now.Add(reportTime)
+	}
+	b.heapPercent = load.MemoryPercent
+}
+
+func (b *bufferLimiter) isHeapGrowing(load Load) bool {
+	return load.MemoryPercent >= b.heapPercent+growthPercent
+}
+
+// ceilingPercent returns the total use of the Server's memory limit up to which buffers may grow.
+func (b *bufferLimiter) ceilingPercent(now time.Time) int {
+	if now.Before(b.burstUntil) {
+		return burstBufferPercent
+	}
+	return bufferPercent
 }
 
 // hostBudget returns the bytes that sockets may hold. The kernel starts to restrict all sockets of the host at two thirds
@@ -275,10 +302,9 @@ func (b *bufferLimiter) hostBudget() int64 { return b.hostLimit * bufferPercent 
 
 // needsReports reports whether memory may soon be short, given the bytes that the Server's sockets hold.
 func (b *bufferLimiter) needsReports(load Load, socketBytes int64) bool {
-	isGrowing := load.MemoryPercent >= b.heapPercent+growthPercent
 	hasFullSockets := socketBytes > min(load.MemoryLimit*reportSocketPercent/100, b.hostBudget()/2)
 	totalPercent := load.MemoryPercent + int(100*socketBytes/load.MemoryLimit)
-	return isGrowing || hasFullSockets || totalPercent > reportPercent || b.bodies.needsReports(load)
+	return b.isHeapGrowing(load) || hasFullSockets || totalPercent > reportPercent || b.bodies.needsReports(load)
 }
 
 // lingeringBytes returns the memory of the reset sockets that the Server probably has not closed yet.

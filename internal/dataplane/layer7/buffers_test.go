@@ -93,6 +93,38 @@ func TestLoneTenantCanUseFreeMemory(t *testing.T) {
 	}
 }
 
+func TestBurstLeavesMoreMemoryFree(t *testing.T) {
+	const heapPercent = 10
+	for _, c := range []struct {
+		name string
+		// earlierHeap holds the percentages of the preceding rounds.
+		earlierHeap []int
+		wantResets  bool
+	}{
+		{name: "first round"},
+		{name: "slow growth", earlierHeap: []int{8, 9}},
+		{name: "burst", earlierHeap: []int{5}, wantResets: true},
+		{name: "pause in a burst", earlierHeap: []int{5, 10, 10}, wantResets: true},
+		{name: "after a burst", earlierHeap: append([]int{5}, slices.Repeat([]int{heapPercent}, 11)...)},
+	} {
+		s := newBufferScene()
+		for _, percent := range c.earlierHeap {
+			s.load.MemoryPercent = percent
+			s.round()
+		}
+
+		s.load.MemoryPercent = heapPercent
+		heavy, light := s.download(35, "a", "web", "198.51.100.1"), s.download(1, "b", "web", "198.51.100.2")
+		v := s.round()
+
+		heavyResets, _ := countResets(v, heavy)
+		lightResets, _ := countResets(v, light)
+		if (heavyResets > 0) != c.wantResets || lightResets > 0 {
+			t.Errorf("%s: got %d resets for the heavy tenant, and %d for the light one", c.name, heavyResets, lightResets)
+		}
+	}
+}
+
 // upload adds requests with a buffered body of the largest size.
 func (s *bufferScene) upload(count int, tenant lb.TenantID) []LongRequest {
 	added := s.add(count, tenant, "web", "198.51.100.3", 0, 0)
