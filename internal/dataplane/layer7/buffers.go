@@ -37,6 +37,9 @@ const (
 	burstBufferPercent = 45
 	// minBufferPercent is available for buffers even if the configuration and the connections use more than that.
 	minBufferPercent = 8
+	// burstMinBufferPercent replaces minBufferPercent during a burst, for the tenants whose transfers were just reset.
+	// Much of the heap is then theirs, but no report shows it: compressors, young requests and those that are ending.
+	burstMinBufferPercent = 2
 	// refusePercent is the total use above which the backends and tenants whose connections are reset get no new requests.
 	refusePercent = 65
 	// hiddenPercent is how much of the Server's socket memory may be missing from the socket table.
@@ -210,9 +213,20 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 	// The rest of the heap holds the configuration and the connections, which have their own limits. Its
 	// freed parts count too, because sockets cannot use them, and they return to the system only after minutes.
 	otherHeap := max(heap, load.ResidentHeap) - transferHeap
-	budget := max(percentOfLimit(b.ceilingPercent(now))-max(otherHeap, 0), percentOfLimit(minBufferPercent))
+	isBurst := now.Before(b.burstUntil)
+	ceiling := percentOfLimit(bufferPercent)
+	if isBurst {
+		ceiling = percentOfLimit(burstBufferPercent)
+	}
+	budget := func(minPercent int) int64 {
+		return min(max(ceiling-max(otherHeap, 0), percentOfLimit(minPercent)), b.hostBudget())
+	}
 
-	v.ended = heaviestTransfers(transfers, min(budget, b.hostBudget()))
+	b.ended = slices.DeleteFunc(b.ended, func(t endedTransfer) bool { return now.Sub(t.at) > reportDelay })
+	v.ended = heaviestTransfers(transfers, budget(minBufferPercent))
+	if isBurst {
+		v.ended = append(v.ended, heaviestTransfers(b.ofRecentlyResetTenants(transfers, v.ended), budget(burstMinBufferPercent))...)
+	}
 	for _, t := range v.ended {
 		b.ended = append(b.ended, endedTransfer{at: now, tenant: t.tenant, backend: t.backend})
 		b.recordReset(&v, t, now)
@@ -228,8 +242,22 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 
 	b.updateUsage(transfers, v.ended)
 
-	b.refuseNewTransfers(&v, heap+socketBytes, load.MemoryLimit, now)
+	b.refuseNewTransfers(&v, heap+socketBytes, load.MemoryLimit)
 	return v
+}
+
+// ofRecentlyResetTenants returns the transfers of the tenants that have lost others in the last rounds. It omits those
+// that this round has already ended.
+func (b *bufferLimiter) ofRecentlyResetTenants(transfers, ended []*transfer) []*transfer {
+	wasReset := map[lb.TenantID]bool{}
+	for _, t := range b.ended {
+		wasReset[t.tenant] = t.tenant != sharedListener
+	}
+	isEnded := map[connection]bool{}
+	for _, t := range ended {
+		isEnded[t.resets[0]] = true
+	}
+	return slices.DeleteFunc(slices.Clone(transfers), func(t *transfer) bool { return !wasReset[t.tenant] || isEnded[t.resets[0]] })
 }
 
 // refuseNewTransfers keeps new transfers from filling the memory faster than resets free it. used and limit are in
@@ -237,9 +265,7 @@ func (b *bufferLimiter) decide(load Load, sockets map[connection]serverSocket, r
 //
 // One socket can grow to 32 MiB between two rounds, which is a large part of a small limit. Refusing its backend
 // stops further ones, so the largest socket does not count against the tenant's other Routes.
-func (b *bufferLimiter) refuseNewTransfers(v *bufferDecision, used, limit int64, now time.Time) {
-	b.ended = slices.DeleteFunc(b.ended, func(t endedTransfer) bool { return now.Sub(t.at) > reportDelay })
-
+func (b *bufferLimiter) refuseNewTransfers(v *bufferDecision, used, limit int64) {
 	v.refusedEndpoints = map[lb.TenantID]map[netip.AddrPort]bool{}
 	var largestSocket int64
 	for _, t := range b.ended {
@@ -286,14 +312,6 @@ func (b *bufferLimiter) observeHeap(load Load, now time.Time) {
 
 func (b *bufferLimiter) isHeapGrowing(load Load) bool {
 	return load.MemoryPercent >= b.heapPercent+growthPercent
-}
-
-// ceilingPercent returns the total use of the Server's memory limit up to which buffers may grow.
-func (b *bufferLimiter) ceilingPercent(now time.Time) int {
-	if now.Before(b.burstUntil) {
-		return burstBufferPercent
-	}
-	return bufferPercent
 }
 
 // hostBudget returns the bytes that sockets may hold. The kernel starts to restrict all sockets of the host at two thirds

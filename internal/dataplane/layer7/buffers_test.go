@@ -125,6 +125,29 @@ func TestBurstLeavesMoreMemoryFree(t *testing.T) {
 	}
 }
 
+func TestTenantThatFeedsBurstKeepsLittleRoom(t *testing.T) {
+	s := newBufferScene()
+	s.load.MemoryPercent = 40
+	s.round()
+
+	s.load.MemoryPercent = 50
+	heavy, light := s.download(10, "a", "web", "198.51.100.1"), s.download(2, "b", "web", "198.51.100.2")
+	s.round()
+	s.round()
+
+	open := func(requests []LongRequest) (count int) {
+		for _, r := range requests {
+			if _, exists := s.sockets[r.clientSide()]; exists {
+				count++
+			}
+		}
+		return count
+	}
+	if open(heavy) != 1 || open(light) != 2 {
+		t.Errorf("the heavy tenant keeps %d downloads and the light one %d, want 1 and 2", open(heavy), open(light))
+	}
+}
+
 // upload adds requests with a buffered body of the largest size.
 func (s *bufferScene) upload(count int, tenant lb.TenantID) []LongRequest {
 	added := s.add(count, tenant, "web", "198.51.100.3", 0, 0)
