@@ -8,7 +8,7 @@ bootstrap-clouds: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":
 capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
 capi: {"commit":"e0029720d8e769c68b8649f80ca3867d5a6916cb","result":"passed","date":"2027-01-10T00:59:17Z","seconds":1578}
 capi-endpoint: {"commit":"d4d87c01813a8808837c9751b8588e424a437198","result":"passed","date":"2027-01-10T01:14:58Z","seconds":702}
-cgroup-v2: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T15:53:20Z","seconds":464}
+cgroup-v2: {"commit":"9099dc5f2c429f492aa367a9966eb1acb3c5a9d8","result":"passed","date":"2027-01-10T02:23:26Z","seconds":1360}
 cilium: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:21:16Z","seconds":1007,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:56:08Z","seconds":601}
 cluster: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:24:10Z","seconds":437}
