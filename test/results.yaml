@@ -27,7 +27,7 @@ faults: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","
 gateway-versions: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:00:31Z","seconds":171,"lastFailure":"2027-01-08T17:09:22Z"}
 guides: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:30:59Z","seconds":408}
 haproxy: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:39:18Z","seconds":101}
-http: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:55:37Z","seconds":117}
+http: {"commit":"1e4d131aa36e8a0bb0066a49959fa5bee79e58ce","result":"passed","date":"2027-01-10T02:25:34Z","seconds":117}
 http-neighbors: {"commit":"89f6babb8a43d05f8e1ed1df1ed7f66ad0b7b0a6","result":"passed","date":"2027-01-10T01:33:25Z","seconds":311,"lastFailure":"2027-01-10T00:25:03Z"}
 ingress: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:44:41Z","seconds":345}
 install: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:06:46Z","seconds":742}
