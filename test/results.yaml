@@ -45,7 +45,7 @@ power-cut: {"commit":"17ec42499318ea3c8d2669ca88c5456a99f496ef","result":"passed
 providers: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:02Z","seconds":132}
 race-integration: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:24:18Z","seconds":951}
 race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:28:29Z","seconds":70}
-race-unit: {"commit":"98a3e38ac6ba918813268200125fb0ef6f4c018e","result":"passed","date":"2027-01-09T09:30:56Z","seconds":1684,"lastFailure":"2027-01-09T07:19:41Z"}
+race-unit: {"commit":"afc7a03667c1a3819bffd066fb3d4e466f478405","result":"passed","date":"2027-01-10T03:50:02Z","seconds":1536,"lastFailure":"2027-01-09T07:19:41Z"}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"c2d0ceb7400ccd8cb6326dbfeb6c9ad470168010","result":"passed","date":"2027-01-09T21:55:47Z","seconds":490,"lastFailure":"2027-01-09T20:42:36Z"}
 replace: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:10:40Z","seconds":231}
