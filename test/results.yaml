@@ -44,7 +44,7 @@ oldest: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","
 power-cut: {"commit":"17ec42499318ea3c8d2669ca88c5456a99f496ef","result":"passed","date":"2027-01-10T00:28:22Z","seconds":194,"lastFailure":"2027-01-06T07:55:59Z"}
 providers: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:39:02Z","seconds":132}
 race-integration: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:24:18Z","seconds":951}
-race-sample: {"commit":"a0b0e5659abb7d206b7b7cae47c52f28d8815a83","result":"passed","date":"2027-01-08T16:28:29Z","seconds":70}
+race-sample: {"commit":"ea9abdf9d4ee648e2072a5eecf45511e3b7c0a78","result":"passed","date":"2027-01-10T03:50:39Z","seconds":36}
 race-unit: {"commit":"afc7a03667c1a3819bffd066fb3d4e466f478405","result":"passed","date":"2027-01-10T03:50:02Z","seconds":1536,"lastFailure":"2027-01-09T07:19:41Z"}
 random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"c2d0ceb7400ccd8cb6326dbfeb6c9ad470168010","result":"passed","date":"2027-01-09T21:55:47Z","seconds":490,"lastFailure":"2027-01-09T20:42:36Z"}
