@@ -37,7 +37,7 @@ kernel: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","
 kine: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:07:37Z","seconds":93}
 limits: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:29:17Z","seconds":298}
 neighbors: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:38:56Z","seconds":476}
-newest: {"commit":"c15ee6d3fa6c23696fb292edf5862bef5f758678","result":"passed","date":"2027-01-09T14:02:31Z","seconds":819}
+newest: {"commit":"79d0c2d12e9f95a2da17bae0ed569d88f20735a7","result":"passed","date":"2027-01-10T04:16:32Z","seconds":882}
 next-version: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:43:46Z","seconds":219,"lastFailure":"2027-01-05T06:46:25Z"}
 node-lifecycle: {"commit":"090ec678c778c0bcaf486d465b3a95ee30c09bec","result":"passed","date":"2027-01-10T00:19:17Z","seconds":278}
 oldest: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:06:04Z","seconds":503}
