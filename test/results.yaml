@@ -21,7 +21,7 @@ dead-peers: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passe
 demo: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:26:52Z","seconds":200}
 differential: {"commit":"826a1f2627c9ee095a06a75d43c417874892357d","result":"passed","date":"2027-01-10T00:13:44Z","seconds":140}
 dns: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:53:39Z","seconds":97}
-endpoint: {"commit":"ffdc5705ba54d3528e41046ba79dfea85a13f713","result":"passed","date":"2027-01-08T22:38:50Z","seconds":1005}
+endpoint: {"commit":"9df12f7e81c7a3184c91390ef59f248f30d02736","result":"passed","date":"2027-01-10T04:28:00Z","seconds":681}
 envoy-upgrade: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:36:49Z","seconds":424}
 faults: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:37:27Z","seconds":1238,"lastFailure":"2027-01-09T17:51:16Z"}
 gateway-versions: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:00:31Z","seconds":171,"lastFailure":"2027-01-08T17:09:22Z"}
