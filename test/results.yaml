@@ -33,7 +33,7 @@ ingress: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed",
 install: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:06:46Z","seconds":742}
 integration: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:40:05Z","seconds":62}
 ipv6: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:46:32Z","seconds":109}
-kernel: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:23:30Z","seconds":1126}
+kernel: {"commit":"2ae6be9f3ad341954e35dc54c51b8d3c9efca1de","result":"passed","date":"2027-01-10T04:47:52Z","seconds":1189}
 kine: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:07:37Z","seconds":93}
 limits: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:29:17Z","seconds":298}
 neighbors: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:38:56Z","seconds":476}
