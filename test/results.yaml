@@ -61,4 +61,4 @@ tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","
 tunnel-clusters: {"commit":"a66aaeec5ec6e57f3e0b631d41bfcc8e9f664a67","result":"passed","date":"2027-01-09T15:32:28Z","seconds":304,"lastFailure":"2027-01-09T15:23:14Z"}
 tunnel-conformance: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:47:18Z","seconds":349}
 upgrade: {"commit":"d3d7ee962ceea216cd30e317fe2a9f78a5c5b9f2","result":"passed","date":"2027-01-09T22:35:13Z","seconds":687,"lastFailure":"2027-01-09T01:12:40Z"}
-vsphere: {"commit":"6431474a1fdbfbf8b256cf84e020e8336fe37fbe","result":"passed","date":"2027-01-06T07:51:01Z","seconds":1222,"lastFailure":"2027-01-05T21:54:25Z"}
+vsphere: {"commit":"64f131c51855c3494b3052ce1c15fa052be1cb0c","result":"passed","date":"2027-01-10T05:15:12Z","seconds":1147,"lastFailure":"2027-01-05T21:54:25Z"}
