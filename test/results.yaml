@@ -5,7 +5,7 @@ api-servers: {"commit":"ffc9d2e1d6b7be3de7bf9c0489771d0de74b74e4","result":"pass
 aws: {"commit":"a1cc64b92f32075593ea42c040dd084e074529e2","result":"passed","date":"2027-01-09T18:42:00Z","seconds":263}
 bootstrap: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:30:59Z","seconds":464}
 bootstrap-clouds: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:08:41Z","seconds":63}
-capa: {"commit":"2158422ac891ebfac3f868aaf7565fb45a7780c2","result":"passed","date":"2027-01-08T01:04:20Z","seconds":664}
+capa: {"commit":"d7fbcf94b72c7ba8ba72c7dfdc41afdac2d883e7","result":"passed","date":"2027-01-10T05:24:58Z","seconds":580}
 capi: {"commit":"e0029720d8e769c68b8649f80ca3867d5a6916cb","result":"passed","date":"2027-01-10T00:59:17Z","seconds":1578}
 capi-endpoint: {"commit":"d4d87c01813a8808837c9751b8588e424a437198","result":"passed","date":"2027-01-10T01:14:58Z","seconds":702}
 cgroup-v2: {"commit":"9099dc5f2c429f492aa367a9966eb1acb3c5a9d8","result":"passed","date":"2027-01-10T02:23:26Z","seconds":1360}
