@@ -46,7 +46,7 @@ providers: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed
 race-integration: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:24:18Z","seconds":951}
 race-sample: {"commit":"ea9abdf9d4ee648e2072a5eecf45511e3b7c0a78","result":"passed","date":"2027-01-10T03:50:39Z","seconds":36}
 race-unit: {"commit":"afc7a03667c1a3819bffd066fb3d4e466f478405","result":"passed","date":"2027-01-10T03:50:02Z","seconds":1536,"lastFailure":"2027-01-09T07:19:41Z"}
-random-soak: {"commit":"c7536271beb6e6b37113d88fa8f2be772c67993b","result":"passed","date":"2027-01-05T22:06:19Z","seconds":712,"lastFailure":"2027-01-05T20:19:25Z"}
+random-soak: {"commit":"1377ae7cf79b39aae80b6be15c7c3b375aff0a58","result":"passed","date":"2027-01-10T05:36:52Z","seconds":710,"lastFailure":"2027-01-05T20:19:25Z"}
 release: {"commit":"c2d0ceb7400ccd8cb6326dbfeb6c9ad470168010","result":"passed","date":"2027-01-09T21:55:47Z","seconds":490,"lastFailure":"2027-01-09T20:42:36Z"}
 replace: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:10:40Z","seconds":231}
 replace-faults: {"commit":"f70e0cfcbbc507865b3edb0eb53c100fed33785d","result":"passed","date":"2027-01-09T15:26:15Z","seconds":499,"lastFailure":"2027-01-09T09:50:24Z"}
