@@ -12,7 +12,7 @@ cgroup-v2: {"commit":"9099dc5f2c429f492aa367a9966eb1acb3c5a9d8","result":"passed
 cilium: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T17:21:16Z","seconds":1007,"lastFailure":"2027-01-05T06:37:34Z"}
 cloud-hub: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:56:08Z","seconds":601}
 cluster: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:24:10Z","seconds":437}
-cold-start: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:33:14Z","seconds":378}
+cold-start: {"commit":"8e76859d251a548a322b2fd622ee0aec755a7472","result":"passed","date":"2027-01-10T05:44:18Z","seconds":440}
 conformance: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:16:53Z","seconds":493}
 conformance-experimental: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:41:28Z","seconds":628}
 dashboard: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:07:41Z","seconds":60}
