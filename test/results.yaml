@@ -50,7 +50,7 @@ random-soak: {"commit":"1377ae7cf79b39aae80b6be15c7c3b375aff0a58","result":"pass
 release: {"commit":"c2d0ceb7400ccd8cb6326dbfeb6c9ad470168010","result":"passed","date":"2027-01-09T21:55:47Z","seconds":490,"lastFailure":"2027-01-09T20:42:36Z"}
 replace: {"commit":"3011013adeb6dcf5cef1c56693f93f2efafe9c3f","result":"passed","date":"2027-01-09T15:10:40Z","seconds":231}
 replace-faults: {"commit":"f70e0cfcbbc507865b3edb0eb53c100fed33785d","result":"passed","date":"2027-01-09T15:26:15Z","seconds":499,"lastFailure":"2027-01-09T09:50:24Z"}
-restore: {"commit":"1af6e10d34019580391d4b132cf407f5e27ffef6","result":"passed","date":"2027-01-09T13:40:56Z","seconds":148}
+restore: {"commit":"d3aeb75887b95eabf37d417f5bcccc0b7f794703","result":"passed","date":"2027-01-10T05:47:54Z","seconds":176}
 rollback: {"commit":"db98f8e5115f22297bd9debdf92903406e564ac6","result":"passed","date":"2027-01-09T16:38:13Z","seconds":508}
 schema: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:06:41Z","seconds":215}
 services: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:01:27Z","seconds":727}
