@@ -57,7 +57,7 @@ services: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed"
 simulation: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:59:46Z","seconds":249}
 slow-api: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:23:15Z","seconds":875}
 soak: {"commit":"08631c80b71dc00d6efd048a69e3800da67d0d57","result":"passed","date":"2027-01-09T18:14:18Z","seconds":1380,"lastFailure":"2027-01-05T18:35:14Z"}
-tunnel: {"commit":"b66e835680a25a5f9d6a604399902dbecb318500","result":"passed","date":"2027-01-05T22:49:13Z","seconds":371}
+tunnel: {"commit":"ff30576af19f44febfc2b732fcd062f592500da7","result":"passed","date":"2027-01-10T05:53:48Z","seconds":351}
 tunnel-clusters: {"commit":"a66aaeec5ec6e57f3e0b631d41bfcc8e9f664a67","result":"passed","date":"2027-01-09T15:32:28Z","seconds":304,"lastFailure":"2027-01-09T15:23:14Z"}
 tunnel-conformance: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","result":"passed","date":"2027-01-09T21:47:18Z","seconds":349}
 upgrade: {"commit":"d3d7ee962ceea216cd30e317fe2a9f78a5c5b9f2","result":"passed","date":"2027-01-09T22:35:13Z","seconds":687,"lastFailure":"2027-01-09T01:12:40Z"}
