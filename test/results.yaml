@@ -18,7 +18,7 @@ conformance-experimental: {"commit":"82ff9541fdc9fa5151cbae5eb8891dabd27d7df8","
 dashboard: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:07:41Z","seconds":60}
 dataplane: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:51:19Z","seconds":41}
 dead-peers: {"commit":"34835b9a26847af7f2e47d3a512a672c8746840b","result":"passed","date":"2027-01-09T22:03:05Z","seconds":153}
-demo: {"commit":"bf309c64f2793c7a96df7930a386de09a7e9b9f5","result":"passed","date":"2027-01-08T15:26:52Z","seconds":200}
+demo: {"commit":"19b68ee21586d572b918a2ce831731ca66bebc75","result":"passed","date":"2027-01-10T05:59:24Z","seconds":334}
 differential: {"commit":"826a1f2627c9ee095a06a75d43c417874892357d","result":"passed","date":"2027-01-10T00:13:44Z","seconds":140}
 dns: {"commit":"19b9263903b6e56cb225c41c34ce72b1c87fe59b","result":"passed","date":"2027-01-09T18:53:39Z","seconds":97}
 endpoint: {"commit":"9df12f7e81c7a3184c91390ef59f248f30d02736","result":"passed","date":"2027-01-10T04:28:00Z","seconds":681}
