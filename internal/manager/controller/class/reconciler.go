@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -30,6 +31,9 @@ import (
 type Reconciler struct {
 	Client    client.Client
 	Allocator *allocator.Allocator
+
+	// knownUsers maps the name of a class to a LoadBalancer or Route that used it at the last check.
+	knownUsers sync.Map
 }
 
 // Reconcile reports in a LoadBalancerClass's status whether it is valid and its AddressPools exist. It also
@@ -95,8 +99,36 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
+// isInUse reports whether a LoadBalancer or Route uses a class. It runs for every change of such an object, and
+// a search takes longer the more of them the class has. So it searches only when the last one found has left.
 func (r *Reconciler) isInUse(ctx context.Context, class string) (bool, error) {
-	return kube.HasLoadBalancerOrRoute(ctx, r.Client, client.MatchingFields{byClass: class})
+	if r.hasKnownUser(ctx, class) {
+		return true, nil
+	}
+
+	user, err := kube.FindLoadBalancerOrRoute(ctx, r.Client, client.MatchingFields{byClass: class})
+	if user == nil {
+		r.knownUsers.Delete(class)
+		return false, err
+	}
+	r.knownUsers.Store(class, user)
+	return true, nil
+}
+
+// hasKnownUser reports whether the object in knownUsers still exists and uses the class. It returns false if
+// the object cannot be read.
+func (r *Reconciler) hasKnownUser(ctx context.Context, class string) bool {
+	known, found := r.knownUsers.Load(class)
+	if !found {
+		return false
+	}
+
+	var current client.Object = &clusterv1.LoadBalancer{}
+	if _, isRoute := known.(*v1alpha1.Route); isRoute {
+		current = &v1alpha1.Route{}
+	}
+	err := r.Client.Get(ctx, client.ObjectKeyFromObject(known.(client.Object)), current)
+	return err == nil && classNameOf(current) == class
 }
 
 // users returns the sorted names of the LoadBalancers and Routes that use a class. They block the deletion of

@@ -318,8 +318,8 @@ func (r *Reconciler) collectUsage(ctx context.Context, t *v1alpha1.Tenant, f *st
 	}
 	slices.Sort(f.missing)
 
-	var err error
-	f.inUse, err = kube.HasLoadBalancerOrRoute(ctx, r.Client, client.InNamespace(t.NamespaceName()))
+	user, err := kube.FindLoadBalancerOrRoute(ctx, r.Client, client.InNamespace(t.NamespaceName()))
+	f.inUse = user != nil
 	return err
 }
 
